@@ -84,7 +84,7 @@ dictionary() {
 flags() {
     case $1 in
     wal_read | snap_read) echo "-max_len=8192" ;;
-    http2_connection | member_grpc) echo "-max_len=4096" ;;
+    http2_connection | member_grpc | packs) echo "-max_len=4096" ;;
     member_json) echo "-max_len=4096 -dict=$(grep -rhoE '[A-Za-z_]+ = [0-9]' proto/etcd | cut -d ' ' -f 1 | dictionary "$1")" ;;
     member_config) echo "-max_len=4096 -dict=$(grep -oE -- '--[a-z][a-z0-9-]+' docs/flags.md | cut -c 3- | dictionary "$1")" ;;
     certificates) echo "-max_len=8192" ;;

@@ -19,6 +19,8 @@ mod groups;
 pub mod http;
 mod input;
 pub mod naive;
+#[cfg(feature = "compression")]
+mod packs;
 mod raftpb;
 #[cfg(feature = "net")]
 mod transport;
@@ -62,6 +64,8 @@ pub const TARGETS: &[(&str, Body)] = &[
     ("snapshot_parts", transport::snapshot_parts),
     #[cfg(feature = "net")]
     ("call_frames", calls::frames),
+    #[cfg(feature = "compression")]
+    ("packs", packs::packs),
     #[cfg(feature = "tls-no-provider")]
     ("certificates", crate::tls::fuzzing::certificates),
 ];

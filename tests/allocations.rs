@@ -65,12 +65,13 @@ struct Pair {
 }
 
 impl Pair {
-    async fn start() -> Self {
+    async fn start(compresses: bool) -> Self {
         let router = Arc::new(GroupRouter::new());
         let [(sender, one), (receiver, two)] = [1, 2].map(|id| {
             let mut config = TransportConfig::new(MemberId(id), ClusterId(7));
             // A probe allocates.
             (config.has_groups, config.timeouts.probe) = (true, Duration::ZERO);
+            config.compresses = compresses;
             tcp::start(config, router.clone(), &Handle::current())
         });
         sender.add_peer(MemberId(2), &[two]).unwrap();
@@ -94,10 +95,23 @@ impl Pair {
             tokio::task::yield_now().await;
         }
     }
+
+    /// Returns the fewest allocations for a round of each message. Buffers grow until they have their usual size.
+    async fn steady_allocations(&self, groups: u64, messages: &[Message]) -> u64 {
+        let mut allocations = u64::MAX;
+        for _ in 0..10 {
+            let before = ALLOCATOR.allocations();
+            for message in messages {
+                self.round(groups, message).await;
+            }
+            allocations = allocations.min(ALLOCATOR.allocations() - before);
+        }
+        allocations
+    }
 }
 
 async fn check_groups() {
-    let pair = Pair::start().await;
+    let pair = Pair::start(false).await;
     let heartbeat = Message { message_type: MessageType::HEARTBEAT, ..append(9, 0) };
     pair.router.insert(GroupId(0), pair.counter.clone());
     pair.round(1, &heartbeat).await;
@@ -110,15 +124,21 @@ async fn check_groups() {
     println!("a group that sends only heartbeats takes {bytes} bytes at both ends together");
     assert!(bytes <= 256, "{bytes} bytes for each idle group");
 
-    // Buffers grow until they have their usual size.
-    let (append, mut allocations) = (append(9, 1), u64::MAX);
-    for _ in 0..10 {
-        let before = ALLOCATOR.allocations();
-        pair.round(GROUPS, &append).await;
-        pair.round(GROUPS, &heartbeat).await;
-        allocations = allocations.min(ALLOCATOR.allocations() - before);
-    }
-    assert_eq!(allocations, 0);
+    assert_eq!(pair.steady_allocations(GROUPS, &[append(9, 1), heartbeat]).await, 0);
+}
+
+async fn check_compression() {
+    let pair = Pair::start(true).await;
+    (0..20).for_each(|group| _ = pair.router.insert(GroupId(group), pair.counter.clone()));
+    assert_eq!(pair.steady_allocations(20, &[append(9, 1), append(9, 500)]).await, 0);
+    let written = pair.sender.peer(MemberId(2)).unwrap().streams[0].written_bytes;
+    assert!(written < 10 * 20 * 500 * 16 / 4, "{written} bytes are not compressed");
+
+    let mut data = vec![0; 400_000];
+    fastrand::Rng::with_seed(1).fill(&mut data);
+    let entry = Entry { term: 3, index: 10, data: Some(data.into()), ..Entry::default() };
+    let random = Message { entries: vec![entry].into(), ..append(9, 0) };
+    assert_eq!(pair.steady_allocations(2, &[random]).await, 0);
 }
 
 #[tokio::test]
@@ -129,4 +149,5 @@ async fn steady_state_allocates_nothing_for_any_size_and_any_number_of_groups() 
         }
     }
     tokio::time::timeout(Duration::from_secs(120), check_groups()).await.unwrap();
+    tokio::time::timeout(Duration::from_secs(120), check_compression()).await.unwrap();
 }

@@ -642,6 +642,21 @@ fn call_frames(seeds: &Seeds) -> Result<()> {
     Ok(())
 }
 
+/// Adds compressed streams, a compressed part, and batches that shrink or do not.
+fn packs(seeds: &Seeds) -> Result<()> {
+    let start = b"\0\0\0\0\x01\0\x01\0\0\0\x0a\x28\xb5\x2f\xfd\0\x40\x1a\0\0\0";
+    let varied: Vec<u8> = (0..=255).collect();
+    for (name, bytes) in [
+        ("heartbeats", start.to_vec()),
+        ("bomb", [&start[..], b"\x01\0\0\0\x08\x02\0\x10\0\x02\0\x10\0"].concat()),
+        ("part", b"\x28\xb5\x2f\xfd\0\x40\x1b\0\0\0".to_vec()),
+        ("batches", [&b"raft".repeat(99)[..], b"\xff", &varied.repeat(4)].concat()),
+    ] {
+        seeds.write("packs", name, &[&[7][..], &bytes].concat())?;
+    }
+    Ok(())
+}
+
 /// Adds requests to a member. Their first byte is the row of the method in the member's table.
 fn member_requests(seeds: &Seeds) -> Result<()> {
     let field = |tag: u8, body: &[u8]| [&[tag << 3 | 2, body.len() as u8], body].concat();
@@ -729,6 +744,7 @@ fn main() -> Result<()> {
     groups(&seeds)?;
     snapshot_parts(&seeds)?;
     call_frames(&seeds)?;
+    packs(&seeds)?;
     member_requests(&seeds)?;
     member_files(&seeds)?;
     choices(&seeds)

@@ -289,6 +289,19 @@ impl WriteQueue {
         }
     }
 
+    /// Queues `bytes` before all others. They must not be empty.
+    #[cfg(feature = "compression")]
+    pub(crate) fn prepend(&mut self, bytes: Bytes) {
+        let written = std::mem::take(&mut self.written);
+        match self.slices.front_mut() {
+            Some(Slice::Buffered { start, .. }) => *start += written,
+            Some(Slice::Payload(payload)) => payload.advance(written),
+            None => self.open += written,
+        }
+        self.remaining += bytes.len();
+        self.slices.push_front(Slice::Payload(bytes));
+    }
+
     fn push(&mut self, slice: Slice, len: usize) {
         if self.open < self.used {
             self.slices.push_back(Slice::Buffered { start: self.open, end: self.used });

@@ -53,6 +53,15 @@ pub struct TransportConfig {
     ///
     /// This takes effect only between two members that both have the setting.
     pub is_duplex: bool,
+    /// Whether streams and snapshots are compressed with Zstandard. False by default.
+    ///
+    /// **TLS does not hide the sizes of compressed data.** Someone who can write entries and watch the link can then guess
+    /// secrets in other entries, byte by byte.
+    ///
+    /// This takes effect only between two members that both have the setting. Each incoming stream then takes 1 MiB of the
+    /// budget of `pool`. Calls, and snapshots in one request, are not compressed.
+    #[cfg(feature = "compression")]
+    pub compresses: bool,
     /// Whether the adapters for openraft and raft-rs may defer appends. True by default. Nothing else uses this setting.
     ///
     /// While commits follow each other within a millisecond, a follower that is not needed for the quorum gets its appends
@@ -124,6 +133,8 @@ impl TransportConfig {
             codec: codec::CodecConfig { dialect: Dialect::V3_6, ..codec::CodecConfig::default() },
             has_groups: false,
             is_duplex: false,
+            #[cfg(feature = "compression")]
+            compresses: false,
             defers_appends: true,
             pool: Pool::default(),
             queue: QueueLimits::default(),
@@ -149,6 +160,13 @@ impl TransportConfig {
         #[cfg(feature = "tls-no-provider")]
         return self.tls.is_some();
         #[cfg(not(feature = "tls-no-provider"))]
+        false
+    }
+
+    pub(crate) const fn has_compression(&self) -> bool {
+        #[cfg(feature = "compression")]
+        return self.compresses;
+        #[cfg(not(feature = "compression"))]
         false
     }
 

@@ -21,7 +21,7 @@ use std::time::Duration;
 /// | `Dial` and `Io` with the kind [`io::ErrorKind::InvalidData`] | TLS has refused the certificate or the settings of either member | Correct them. The text says which. |
 /// | `UnknownMember`, `Unsupported`, `Status` | a peer that is starting or refuses | Wait. If it lasts, read the peer's log. |
 /// | `NoUrl`, `NeedsTls`, `IncompatibleVersion`, `ClusterMismatch`, `MemberMismatch`, `DialectMismatch`, `ChunkedLimit` | the settings of either member | Correct them. |
-/// | `Head`, `Version`, `ProbeResponse`, `Body`, `UnexpectedBytes`, `InvalidCall` | invalid bytes from the peer or a proxy | Check what listens at the address. |
+/// | `Head`, `Version`, `ProbeResponse`, `Body`, `UnexpectedBytes`, `InvalidCall`, `InvalidCompression` | invalid bytes from the peer or a proxy | Check what listens at the address. |
 /// | `Decode` | [`DecodeError::fault`] tells | See [the errors of decoders](crate::error). |
 /// | `Removed` | the cluster | Stop this member. |
 /// | `Panicked`, `Snapshot`, `Aborted` | this process | Correct the handler, the body or the message. |
@@ -105,6 +105,8 @@ pub enum ConnectionError {
     /// The limit is half of [the budget](crate::buf::PoolConfig::budget_bytes), and a sixteenth for unknown addresses.
     /// The first MiB of each message does not count.
     ChunkedLimit(usize),
+    /// The peer sent invalid bytes on a compressed stream. The text says what is wrong.
+    InvalidCompression(&'static str),
 }
 
 impl fmt::Display for ConnectionError {
@@ -160,6 +162,7 @@ impl fmt::Display for ConnectionError {
             Self::Moved => f.write_str("the peer has moved to another address"),
             Self::Cut => f.write_str("the peer is cut off by cut_peer"),
             Self::InvalidCall(why) => write!(f, "invalid frame of a call: {why}"),
+            Self::InvalidCompression(why) => write!(f, "invalid compressed stream: {why}"),
             Self::ChunkedLimit(bytes) => write!(
                 f,
                 "chunked messages exceed their shared limit of {bytes} bytes: let the proxy keep \

@@ -41,6 +41,10 @@ pub(crate) const DUPLEX_PROTOCOL: &str = "raftwire-duplex";
 /// Marks the response to raftwire's probe, if the member offers that protocol.
 pub(crate) const DUPLEX: &str = "X-Raftwire-Duplex";
 
+/// Offers compression, asks for it, or marks a compressed body. Its value is [`ZSTD`].
+pub(crate) const COMPRESSION: &str = "X-Raftwire-Compression";
+pub(crate) const ZSTD: &str = "zstd";
+
 /// The values that this member sends in its headers, and compares with those of peers.
 #[derive(Clone, Debug)]
 pub(crate) struct Identity {
@@ -54,6 +58,7 @@ pub(crate) struct Identity {
     pub(crate) dialect: Option<&'static str>,
     pub(crate) has_groups: bool,
     pub(crate) is_duplex: bool,
+    pub(crate) compresses: bool,
     /// The value of [`PEER_URLS`]. Empty if this member has no addresses.
     pub(crate) urls_text: String,
 }
@@ -76,6 +81,7 @@ impl Identity {
             },
             has_groups: config.has_groups,
             is_duplex: config.is_duplex,
+            compresses: config.has_compression(),
             urls_text: urls.join(","),
         }
     }
@@ -93,6 +99,11 @@ impl Identity {
     /// Whether this member wants the answers to a stream on the stream's connection.
     pub(crate) fn wants_duplex(&self, codec: StreamCodec) -> bool {
         self.is_duplex && codec == self.codec(StreamKind::MsgApp)
+    }
+
+    /// Whether this member compresses, and the headers of a peer name the same compression.
+    pub(crate) fn compresses_with(&self, headers: &Headers) -> bool {
+        self.compresses && headers.get(COMPRESSION) == Some(ZSTD.as_bytes())
     }
 
     /// Whether the headers of a peer name the same dialect.

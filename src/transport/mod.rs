@@ -114,6 +114,9 @@ pub(crate) mod calls;
 mod cleartext;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 mod client;
+#[cfg(feature = "compression")]
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
+pub(crate) mod compression;
 mod config;
 mod connection_slots;
 mod context;
@@ -164,6 +167,9 @@ pub use api::{Transport, TransportMessage};
 pub use burst::Burst;
 pub use calls::{Call, CallError, CallErrorKind};
 pub use cleartext::Cleartext;
+#[cfg(feature = "compression")]
+#[doc(hidden)]
+pub use compression::Unpacker;
 pub use config::{Polling, QueueLimits, Redial, SnapshotLimits, Timeouts, TransportConfig};
 #[doc(hidden)]
 pub use deferral::{Commits, Deferral};

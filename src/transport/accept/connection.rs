@@ -21,7 +21,7 @@ use crate::transport::peers::Membership;
 use crate::transport::receive::Answers;
 use crate::transport::remotes::announced_urls;
 use crate::transport::send::{Carriage, Encoder, StreamWriter};
-use crate::transport::snapshot_part::{PartHead, SNAPSHOT};
+use crate::transport::snapshot_part::{PartKind, SNAPSHOT};
 use crate::transport::socket::{limit_unsent, write_all};
 use crate::transport::stream_codec::StreamCodec;
 use crate::transport::{
@@ -46,8 +46,10 @@ pub(crate) async fn serve_connection<M: TransportMessage>(
 ) {
     let mut connection = Connection::new(&context, socket, &slot);
     let requested = while_held(&context, &mut slot, connection.answer_requests()).await;
-    let (codec, to, carriage) = match requested.flatten() {
-        Some(Requested::Stream { codec, to, carriage }) => (codec, to, carriage),
+    let (codec, to, carriage, is_packed) = match requested.flatten() {
+        Some(Requested::Stream { codec, to, carriage, is_packed }) => {
+            (codec, to, carriage, is_packed)
+        }
         Some(Requested::Calls { from, bytes_max }) => {
             while_held(&context, &mut slot, connection.answer_calls(from, bytes_max)).await;
             return;
@@ -71,8 +73,16 @@ pub(crate) async fn serve_connection<M: TransportMessage>(
     peer.set_reader(kind, from);
     let timeouts = &config.timeouts;
     let encoder = Encoder::stream(codec, config.codec.clone());
-    let writer =
-        StreamWriter::attach(&socket, queue, encoder, counters, timeouts, carriage, &on_written);
+    let writer = StreamWriter::attach(
+        &socket,
+        queue,
+        encoder,
+        counters,
+        timeouts,
+        carriage,
+        is_packed,
+        &on_written,
+    );
     let Some(writer) = writer else {
         return;
     };
@@ -111,7 +121,7 @@ pub(super) async fn while_held<M: 'static, T>(
 
 /// What the rest of a connection carries.
 enum Requested {
-    Stream { codec: StreamCodec, to: MemberId, carriage: Carriage },
+    Stream { codec: StreamCodec, to: MemberId, carriage: Carriage, is_packed: bool },
     Calls { from: MemberId, bytes_max: usize },
 }
 
@@ -188,15 +198,16 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
                     return Some(Requested::Calls { from, bytes_max });
                 }
                 Step::Receive(request) => self.answer(request).await?,
-                Step::OpenStream { codec, to, is_chunked } => {
+                Step::OpenStream { codec, to, is_chunked, is_packed } => {
                     self.write_responses().await?;
                     let carriage =
                         if is_chunked { Carriage::Chunked } else { Carriage::UntilClose };
-                    return Some(Requested::Stream { codec, to, carriage });
+                    return Some(Requested::Stream { codec, to, carriage, is_packed });
                 }
-                Step::OpenDuplex { codec, to } => {
+                Step::OpenDuplex { codec, to, is_packed } => {
                     self.write_responses().await?;
-                    return Some(Requested::Stream { codec, to, carriage: Carriage::Appends });
+                    let carriage = Carriage::Appends;
+                    return Some(Requested::Stream { codec, to, carriage, is_packed });
                 }
                 Step::Close(refusal) => {
                     if let Some(refusal) = refusal {
@@ -296,10 +307,13 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
                 self.answer_snapshot(&mut request, origin).await?.with_cluster(&context.identity)
             }
             (Endpoint::SnapshotPart(kind), Ok(origin)) => {
-                let (head, body) = (PartHead::read(&request.head.headers), &mut request.body);
-                let answer = snapshot_parts::answer(context, origin, kind, head, self.body(body));
+                let (headers, body) = (&request.head.headers, &mut request.body);
+                let answer =
+                    snapshot_parts::answer(context, origin, kind, headers, self.body(body));
                 let response = answer.await.err().unwrap_or_else(|| HttpResponse::new(204, ""));
-                response.with(SNAPSHOT, "1")
+                response
+                    .with(SNAPSHOT, "1")
+                    .with_compression(context.identity.compresses && kind == PartKind::Open)
             }
             (Endpoint::Message | Endpoint::Snapshot | Endpoint::SnapshotPart(_), Err(refused)) => {
                 refused
@@ -344,7 +358,14 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
         });
         #[allow(clippy::indexing_slicing, reason = "the array has a place for both values")]
         let room = &context.chunked_room[usize::from(self.is_peer)];
-        let received = receiver.receive(self.body(&mut request.body), room).await;
+        let body = self.body(&mut request.body);
+        #[cfg(feature = "compression")]
+        let received = match context.identity.compresses_with(&request.head.headers) {
+            true => receiver.receive_packed(body).await,
+            false => receiver.receive(body, room).await,
+        };
+        #[cfg(not(feature = "compression"))]
+        let received = receiver.receive(body, room).await;
         let response = match received {
             Ok(message) => {
                 self.messages = Some(receiver);
@@ -368,9 +389,9 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
                 origin.refusal(400, "error unmarshalling raft message", &cause)
             }
             // etcd has no such limit. So each sender gets the cause, and so does the log.
-            Err(error @ ConnectionError::ChunkedLimit(_)) => {
-                HttpResponse::error(400, &format!("error reading raft message: {error}"))
-            }
+            Err(
+                error @ (ConnectionError::ChunkedLimit(_) | ConnectionError::InvalidCompression(_)),
+            ) => HttpResponse::error(400, &format!("error reading raft message: {error}")),
             Err(_) => HttpResponse::error(400, "error reading raft message"),
         };
         if response.status == 204 {

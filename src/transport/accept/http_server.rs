@@ -48,9 +48,9 @@ pub(super) enum Step {
     /// Read the body of the request, and answer it.
     Receive(Request),
     /// Write the stream as the body of the response.
-    OpenStream { codec: StreamCodec, to: MemberId, is_chunked: bool },
+    OpenStream { codec: StreamCodec, to: MemberId, is_chunked: bool, is_packed: bool },
     /// Write the `msgapp` stream, and read its answers. Both directions have chunks.
-    OpenDuplex { codec: StreamCodec, to: MemberId },
+    OpenDuplex { codec: StreamCodec, to: MemberId, is_packed: bool },
 }
 
 /// The status and the text of an error response, for [`Event::Refused`](crate::transport::Event::Refused).
@@ -133,6 +133,7 @@ impl HttpServer {
             let refusal = Refusal::of(&response);
             if closes { Step::Close(Some(refusal)) } else { Step::Refused(refusal) }
         };
+        let is_packed = is_chunked && identity.compresses_with(&head.headers);
         match route(&head, identity, membership) {
             Err(response) => refuse(response, now(), closes),
             Ok(Endpoint::Other) if !self.serves_others => {
@@ -145,6 +146,8 @@ impl HttpServer {
                 if identity.is_duplex && is_raftwire(&head.headers) {
                     response = response.with(DUPLEX, "1");
                 }
+                response =
+                    response.with_compression(identity.compresses && is_raftwire(&head.headers));
                 response.write(&http_date(now), is_head, closes, out);
                 if closes { Step::Close(None) } else { Step::Answered }
             }
@@ -154,14 +157,22 @@ impl HttpServer {
             Ok(Endpoint::Stream { codec, from })
                 if identity.wants_duplex(codec) && names_duplex(&head.headers) && !closes =>
             {
-                write_duplex_head(identity, out);
-                Step::OpenDuplex { codec, to: from }
+                write_duplex_head(identity, is_packed, out);
+                Step::OpenDuplex { codec, to: from, is_packed }
             }
             Ok(Endpoint::Stream { codec, from }) => {
                 let closes = !head.keeps_alive();
                 let names_urls = is_raftwire(&head.headers);
-                write_stream_head(identity, &http_date(now()), names_urls, is_chunked, closes, out);
-                Step::OpenStream { codec, to: from, is_chunked }
+                write_stream_head(
+                    identity,
+                    &http_date(now()),
+                    names_urls,
+                    is_packed,
+                    is_chunked,
+                    closes,
+                    out,
+                );
+                Step::OpenStream { codec, to: from, is_chunked, is_packed }
             }
             Ok(endpoint) => Step::Receive(Request { endpoint, head, body }),
         }

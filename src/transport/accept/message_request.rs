@@ -49,6 +49,46 @@ impl<M: RaftMessage> MessageReceiver<M> {
         self.receive_frame(&mut frame, &mut body).await
     }
 
+    /// Reads a message from a body of packs, whose contents are a frame of the `message` stream.
+    #[cfg(feature = "compression")]
+    pub(super) async fn receive_packed(
+        &mut self,
+        mut body: BodyReader<'_>,
+    ) -> Result<M, ConnectionError> {
+        use crate::transport::compression::{Unpacker, charge_state};
+        use bytes::Buf;
+        let _charge = charge_state(self.buffer.pool())?;
+        let (mut unpacker, mut packs) = (Unpacker::default(), BytesMut::new());
+        loop {
+            if let Some(frame) = self.decoder.decode(&mut self.buffer)? {
+                return Ok(frame.message);
+            }
+            let (needed, unparsed) = (self.decoder.needed(), self.buffer.unparsed().len());
+            match (self.buffer.space(needed, Instant::now().into_std())?, needed) {
+                (Space::Room(mut room), Need::Bytes(needed)) => {
+                    let missing = needed.saturating_sub(unparsed).clamp(1, room.remaining_mut());
+                    let mut rest = packs.chunk();
+                    let plain = unpacker
+                        .next(&mut rest, missing)
+                        .map_err(ConnectionError::InvalidCompression)?;
+                    room.put_slice(plain);
+                    if plain.is_empty() {
+                        let truncated =
+                            ConnectionError::InvalidCompression("the body ends within the message");
+                        packs = body.next().await?.ok_or(truncated)?;
+                    } else {
+                        let taken = packs.len() - rest.len();
+                        packs.advance(taken);
+                        // A few bytes may expand to a long message, without any read that would let other tasks run.
+                        tokio::task::yield_now().await;
+                    }
+                }
+                (Space::Wait { .. }, _) => sleep(MEMORY_RETRY).await,
+                _ => {}
+            }
+        }
+    }
+
     /// Reads a length and a message: first from `piece`, and then from `body`. The bytes after them stay in
     /// `piece`.
     ///

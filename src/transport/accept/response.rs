@@ -4,8 +4,8 @@
 
 use crate::http::Headers;
 use crate::transport::identity::{
-    CALL_BYTES_MAX, CALLS_PROTOCOL, CLUSTER_ID, DIALECT, DUPLEX_PROTOCOL, Identity, PEER_URLS,
-    SERVER_VERSION,
+    CALL_BYTES_MAX, CALLS_PROTOCOL, CLUSTER_ID, COMPRESSION, DIALECT, DUPLEX_PROTOCOL, Identity,
+    PEER_URLS, SERVER_VERSION, ZSTD,
 };
 use bytes::Bytes;
 use std::fmt::Write;
@@ -58,6 +58,11 @@ impl HttpResponse {
 
     pub(super) fn with_version(self, identity: &Identity) -> Self {
         self.with(SERVER_VERSION, &identity.version_text)
+    }
+
+    /// Offers compression, if `is_offered`.
+    pub(super) fn with_compression(self, is_offered: bool) -> Self {
+        if is_offered { self.with(COMPRESSION, ZSTD) } else { self }
     }
 
     /// Appends the response to `out`.
@@ -128,13 +133,13 @@ pub(super) fn write_calls_head(bytes_max: usize, out: &mut Vec<u8>) {
 }
 
 /// Writes the response that opens a `msgapp` stream whose connection also carries the answers.
-pub(super) fn write_duplex_head(identity: &Identity, out: &mut Vec<u8>) {
+pub(super) fn write_duplex_head(identity: &Identity, is_packed: bool, out: &mut Vec<u8>) {
     let mut head = format!(
         "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: {DUPLEX_PROTOCOL}\r\n\
          {CLUSTER_ID}: {}\r\n{SERVER_VERSION}: {}\r\n",
         identity.cluster_text, identity.version_text
     );
-    write_additions(identity, true, &mut head);
+    write_additions(identity, true, is_packed, &mut head);
     head.push_str("\r\n");
     out.extend_from_slice(head.as_bytes());
 }
@@ -144,6 +149,7 @@ pub(super) fn write_stream_head(
     identity: &Identity,
     date: &str,
     names_urls: bool,
+    is_packed: bool,
     is_chunked: bool,
     closes: bool,
     out: &mut Vec<u8>,
@@ -153,7 +159,7 @@ pub(super) fn write_stream_head(
         "HTTP/1.{minor} 200 OK\r\n{CLUSTER_ID}: {}\r\n{SERVER_VERSION}: {}\r\nDate: {date}\r\n",
         identity.cluster_text, identity.version_text
     );
-    write_additions(identity, names_urls, &mut head);
+    write_additions(identity, names_urls, is_packed, &mut head);
     if is_chunked {
         if closes {
             head.push_str("Connection: close\r\n");
@@ -165,7 +171,10 @@ pub(super) fn write_stream_head(
 }
 
 /// Writes the headers of a stream that etcd does not have.
-fn write_additions(identity: &Identity, names_urls: bool, head: &mut String) {
+fn write_additions(identity: &Identity, names_urls: bool, is_packed: bool, head: &mut String) {
+    if is_packed {
+        let _ = write!(head, "{COMPRESSION}: {ZSTD}\r\n");
+    }
     if let Some(dialect) = identity.dialect {
         let _ = write!(head, "{DIALECT}: {dialect}\r\n");
     }

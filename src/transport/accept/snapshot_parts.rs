@@ -13,7 +13,9 @@ use super::posted::Origin;
 use super::response::HttpResponse;
 use super::snapshot_request::{self, Incoming};
 use crate::MemberId;
-use crate::http::Body;
+use crate::http::{Body, Headers};
+#[cfg(feature = "compression")]
+use crate::transport::compression::unpack_part;
 use crate::transport::context::TaskContext;
 use crate::transport::snapshot_part::{DAMAGED, PART_BYTES_MAX, PartHead, PartKind};
 use crate::transport::{BoxSocket, TransportMessage};
@@ -81,10 +83,11 @@ pub(super) async fn answer<M: TransportMessage>(
     context: &Arc<TaskContext<M>>,
     origin: Origin,
     kind: PartKind,
-    head: Option<PartHead>,
+    headers: &Headers,
     mut body: BodyReader<'_>,
 ) -> Result<(), HttpResponse> {
-    let head = head.ok_or_else(|| HttpResponse::error(400, "invalid snapshot header"))?;
+    let head = PartHead::read(headers)
+        .ok_or_else(|| HttpResponse::error(400, "invalid snapshot header"))?;
     let key = (origin.named, head.id, origin.is_peer);
     let all = || context.parted_snapshots.all();
     // The sender may have become a peer since it opened the snapshot.
@@ -106,6 +109,13 @@ pub(super) async fn answer<M: TransportMessage>(
         Ok(Some(bytes)) if bytes.is_empty() == (kind == PartKind::End) => bytes,
         Ok(_) => return Err(HttpResponse::error(400, "invalid length of a part")),
         Err(_) => return Err(HttpResponse::error(DAMAGED, "error reading a part")),
+    };
+    #[cfg(feature = "compression")]
+    let bytes = if context.identity.compresses_with(headers) {
+        let damaged = || HttpResponse::error(DAMAGED, "invalid compressed part");
+        unpack_part(&bytes).ok_or_else(damaged)?.into()
+    } else {
+        bytes
     };
     let added = timeout(context.config.timeouts.snapshot, parted.add(head, bytes)).await;
     added.unwrap_or_else(|_| Err(HttpResponse::error(500, "the handler is busy")))

@@ -6,14 +6,14 @@
 //! `util.go:64-117` (`createPostRequest`, `checkPostResponse`).
 //!
 //! Differences: an invalid version header is an error, where etcd panics. There is no
-//! `Accept-Encoding`, because this crate does not decompress.
+//! `Accept-Encoding`, because this crate does not read gzip.
 
 use crate::http::ResponseHead;
 #[cfg(feature = "etcd-2")]
 use crate::transport::identity::RAFT_TERM;
 use crate::transport::identity::{
-    CALL_BYTES_MAX, CALLS_PATH, CALLS_PROTOCOL, CLUSTER_ID, DIALECT, DUPLEX_PROTOCOL, GROUP,
-    Identity, MIN_CLUSTER_VERSION, PEER_URLS, RAFT_TO, SERVER_FROM, SERVER_VERSION,
+    CALL_BYTES_MAX, CALLS_PATH, CALLS_PROTOCOL, CLUSTER_ID, COMPRESSION, DIALECT, DUPLEX_PROTOCOL,
+    GROUP, Identity, MIN_CLUSTER_VERSION, PEER_URLS, RAFT_TO, SERVER_FROM, SERVER_VERSION, ZSTD,
     read_call_bytes_max, read_version,
 };
 use crate::transport::snapshot_part::{PartHead, PartKind, SNAPSHOT};
@@ -100,6 +100,15 @@ pub(crate) fn part_head(
 ) -> Vec<u8> {
     let headers = [("Content-Length", &*bytes.to_string()), (SNAPSHOT, &part.to_string())];
     post_head(identity, kind.path(), &headers, to, url)
+}
+
+/// Adds the header for compression to the head of a request, if `compresses`.
+pub(crate) fn with_compression(mut head: Vec<u8>, compresses: bool) -> Vec<u8> {
+    if compresses {
+        head.truncate(head.len() - b"\r\n".len());
+        head.extend_from_slice(format!("{COMPRESSION}: {ZSTD}\r\n\r\n").as_bytes());
+    }
+    head
 }
 
 fn post_head(

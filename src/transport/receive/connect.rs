@@ -6,6 +6,7 @@ use super::upgrade::Upgrade;
 use crate::http::{Body, ResponseHead};
 use crate::transport::client::{
     HttpClient, check_stream_response, duplex_request, probe_request, stream_request,
+    with_compression,
 };
 use crate::transport::context::TaskContext;
 use crate::transport::identity::{DUPLEX, names_duplex};
@@ -24,6 +25,9 @@ pub(super) struct Connected {
     pub(super) received: Bytes,
     /// Whether the peer reads the answers from this connection.
     pub(super) is_duplex: bool,
+    /// Whether the body consists of packs.
+    #[cfg(feature = "compression")]
+    pub(super) is_packed: bool,
     /// Whether the upgrade to duplex has failed, and may work later.
     pub(super) may_upgrade: bool,
     /// The proxy, if the connection has one.
@@ -38,7 +42,7 @@ pub(super) async fn connect<M: 'static>(
     url: &PeerUrl,
     upgrade: &mut Upgrade,
 ) -> Result<Connected, ConnectionError> {
-    let opener = Opener { context, peer, codec, url };
+    let opener = Opener::new(context, peer, codec, url).await?;
     let mut client = opener.dial().await?;
     // A proxy that reads the requests removes the upgrade.
     let mut may_upgrade = context.identity.wants_duplex(codec) && client.forwarder().is_none();
@@ -57,8 +61,8 @@ pub(super) async fn connect<M: 'static>(
             };
         }
     }
-    let head =
-        opener.get(&mut client, &stream_request(&context.identity, codec, peer.id, url)).await?;
+    let request = stream_request(&context.identity, codec, peer.id, url);
+    let head = opener.get(&mut client, &with_compression(request, opener.compresses)).await?;
     Ok(Connected { may_upgrade, ..opener.finish(client, head, false).await? })
 }
 
@@ -69,7 +73,7 @@ pub(super) async fn connect_duplex<M: 'static>(
     codec: StreamCodec,
     url: &PeerUrl,
 ) -> Result<Connected, ConnectionError> {
-    let opener = Opener { context, peer, codec, url };
+    let opener = Opener::new(context, peer, codec, url).await?;
     let mut client = opener.dial().await?;
     match opener.ask_for_offer(&mut client).await? {
         Some(true) => opener.upgrade(client).await,
@@ -83,9 +87,35 @@ struct Opener<'a, M> {
     peer: &'a Peer,
     codec: StreamCodec,
     url: &'a PeerUrl,
+    /// Whether the request asks for compression.
+    compresses: bool,
 }
 
-impl<M: 'static> Opener<'_, M> {
+impl<'a, M: 'static> Opener<'a, M> {
+    /// Finds out whether to ask for compression. The peer may be etcd, which must get only requests that it knows.
+    ///
+    /// The probe has a connection of its own, because a proxy may close it, and `inspect` expects one response in a recording.
+    async fn new(
+        context: &'a TaskContext<M>,
+        peer: &'a Peer,
+        codec: StreamCodec,
+        url: &'a PeerUrl,
+    ) -> Result<Self, ConnectionError> {
+        let identity = &context.identity;
+        let mut opener = Self { context, peer, codec, url, compresses: identity.compresses };
+        if identity.compresses && identity.dialect.is_none() {
+            let mut client = opener.dial().await?;
+            let head = opener.get(&mut client, &probe_request(url)).await?;
+            let (text, _) = client.text(&head, context.config.timeouts.head).await;
+            // The peer is starting, and cannot tell yet.
+            if head.status >= 500 {
+                return Err(ConnectionError::status(head.status, &text));
+            }
+            opener.compresses = identity.compresses_with(&head.headers);
+        }
+        Ok(opener)
+    }
+
     async fn dial(&self) -> Result<HttpClient, ConnectionError> {
         HttpClient::dial(self.context, self.peer, self.url).await
     }
@@ -119,7 +149,7 @@ impl<M: 'static> Opener<'_, M> {
     /// Asks for duplex. The peer may open a stream without it.
     async fn upgrade(&self, mut client: HttpClient) -> Result<Connected, ConnectionError> {
         let request = duplex_request(&self.context.identity, self.peer.id, self.url);
-        let mut head = self.get(&mut client, &request).await?;
+        let mut head = self.get(&mut client, &with_compression(request, self.compresses)).await?;
         let is_duplex = head.status == 101 && names_duplex(&head.headers);
         if !is_duplex && head.status != 200 {
             return Err(ConnectionError::status(head.status, &[]));
@@ -146,6 +176,16 @@ impl<M: 'static> Opener<'_, M> {
         let HttpClient { socket, received, via } = client;
         let body = if is_duplex { Body::chunked() } else { head.body("GET")? };
         let received = received.freeze();
-        Ok(Connected { codec, socket, body, received, is_duplex, may_upgrade: false, via })
+        Ok(Connected {
+            codec,
+            socket,
+            body,
+            received,
+            is_duplex,
+            #[cfg(feature = "compression")]
+            is_packed: context.identity.compresses_with(&head.headers),
+            may_upgrade: false,
+            via,
+        })
     }
 }

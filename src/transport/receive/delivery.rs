@@ -9,6 +9,8 @@ use super::decoder::StreamDecoder;
 use super::held_groups::HeldGroups;
 use super::held_proposals::HeldProposals;
 use super::read_threshold::ReadThreshold;
+#[cfg(feature = "compression")]
+use super::unpacking::{Progress, Unpacking};
 use crate::buf::{Pool, ReceiveBuffer, Space};
 use crate::http::Body;
 use crate::transport::context::{MEMORY_RETRY, TaskContext};
@@ -56,6 +58,9 @@ pub(super) struct Delivery<'a, M: TransportMessage> {
     is_answers: bool,
     /// Bytes that were read together with the response head, and still have to be decoded.
     early: Bytes,
+    /// Reads the body of a compressed stream. `decoder` then gets only frames.
+    #[cfg(feature = "compression")]
+    unpacking: Option<Box<Unpacking>>,
     decoder: StreamDecoder<M>,
     held: HeldProposals<M>,
     held_groups: HeldGroups,
@@ -109,6 +114,8 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             counters: peer.counters(kind),
             is_answers: false,
             early,
+            #[cfg(feature = "compression")]
+            unpacking: None,
             decoder: StreamDecoder::new(codec, codec_config, body, buffer),
             held: HeldProposals::new(),
             held_groups: HeldGroups::new(),
@@ -133,6 +140,13 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
         let mut delivery = Self::new(context, peer, codec, Body::chunked(), pool, early);
         delivery.is_answers = true;
         delivery
+    }
+
+    /// Lets `unpacking` read the socket.
+    #[cfg(feature = "compression")]
+    pub(super) fn behind(mut self, unpacking: Unpacking) -> Self {
+        self.unpacking = Some(Box::new(unpacking));
+        self
     }
 
     /// Delivers messages until the stream ends, and returns why it ended.
@@ -245,6 +259,13 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             }
             Err(error) => return Poll::Ready(Err(error.into())),
         };
+        #[cfg(feature = "compression")]
+        if let Some(unpacking) = &mut self.unpacking {
+            let len = room.remaining_mut();
+            let read = unpacking.poll_read(socket, room.into_inner(), len, cx);
+            let missing = unpacking.missing_bytes();
+            return self.deliver_unpacked(read, missing, now, socket, cx);
+        }
         let read = if self.early.is_empty() {
             pin!(socket.read_buf(&mut room)).poll(cx)
         } else {
@@ -282,6 +303,38 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
                 Poll::Pending
             }
         }
+    }
+
+    /// Goes on after a read of a compressed stream, of whose chunk `missing` bytes have not arrived.
+    #[cfg(feature = "compression")]
+    #[inline(never)]
+    fn deliver_unpacked(
+        &mut self,
+        read: Poll<Result<Option<Progress>, ConnectionError>>,
+        missing: usize,
+        now: Instant,
+        socket: &BoxSocket,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Delivered, ConnectionError>> {
+        let Poll::Ready(progress) = read? else {
+            self.threshold.wait_for(missing, socket, cx);
+            if missing == 0 && self.busy_poll.continues(now) {
+                cx.waker().wake_by_ref();
+            }
+            return Poll::Pending;
+        };
+        let Progress { read, plain } = progress.ok_or_else(|| self.decoder.finish())?;
+        self.context.emit(&Event::Read { peer: self.peer.id, kind: self.kind });
+        self.counters.read(read);
+        self.since_yield.bytes += read.max(plain);
+        self.timeout.progress_at(now);
+        self.busy_poll.received(now);
+        self.threshold.received();
+        self.reads = self.reads.wrapping_add(1);
+        if self.reads.is_multiple_of(READS_PER_ACK_HINT) {
+            delay_acks(socket);
+        }
+        Poll::Ready(self.deliver(cx))
     }
 
     /// Passes received messages to the handler, up to [`MESSAGES_PER_POLL`].

@@ -17,6 +17,8 @@ mod held_groups;
 mod held_proposals;
 mod read_threshold;
 mod reader;
+#[cfg(feature = "compression")]
+mod unpacking;
 mod upgrade;
 
 pub(crate) use answers::Answers;

@@ -10,6 +10,8 @@ use super::connect::{Connected, connect_duplex};
 use super::delivery::Delivery;
 #[cfg(feature = "etcd-2")]
 use super::etcd_2::{self, connect};
+#[cfg(feature = "compression")]
+use super::unpacking::Unpacking;
 use super::upgrade::Upgrade;
 use crate::transport::context::{OpenStream, TaskContext};
 use crate::transport::failures::{Failures, is_refusal};
@@ -145,7 +147,7 @@ impl<M: TransportMessage> StreamReader<M> {
         let moved = |peer: &Peer| peer.has_left(at).then_some(ConnectionError::Moved);
         let (Ok(error) | Err(error)) = peer.unless(moved, delivery).await;
         open.error = error;
-        if let ConnectionError::Decode(_) = open.error {
+        if let ConnectionError::Decode(_) | ConnectionError::InvalidCompression(_) = open.error {
             peer.counters(*kind).rejected();
         }
     }
@@ -155,7 +157,21 @@ impl<M: TransportMessage> StreamReader<M> {
         let Self { context, peer, .. } = self;
         let Connected { codec, mut socket, body, received, is_duplex, .. } = stream;
         let config = &context.config;
-        let mut delivery = Delivery::new(context, peer, codec, body, config.pool.clone(), received);
+        let plain =
+            |body, early| Delivery::new(context, peer, codec, body, config.pool.clone(), early);
+        #[cfg(feature = "compression")]
+        let mut delivery = if stream.is_packed {
+            let unpacking = match Unpacking::new(body, &received, &config.pool) {
+                Ok(unpacking) => unpacking,
+                Err(error) => return error.into(),
+            };
+            peer.counters(self.kind).read(received.len());
+            plain(crate::http::Body::until_close(), bytes::Bytes::new()).behind(unpacking)
+        } else {
+            plain(body, received)
+        };
+        #[cfg(not(feature = "compression"))]
+        let mut delivery = plain(body, received);
         if !is_duplex {
             return poll_fn(|cx| delivery.poll(&mut socket, cx)).await;
         }
@@ -171,6 +187,7 @@ impl<M: TransportMessage> StreamReader<M> {
             counters,
             timeouts,
             carriage,
+            false,
             &on_written,
         );
         let Some(mut writer) = writer else { return ConnectionError::Stopped };

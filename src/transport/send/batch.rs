@@ -13,6 +13,8 @@ use crate::GroupId;
 use crate::buf::{Later, Mark, SHARE_BYTES_MIN, WriteQueue};
 use crate::http::{CHUNK_END, CHUNK_HEAD_BYTES_MAX, chunk_head};
 use crate::transport::MessageClass;
+#[cfg(feature = "compression")]
+use crate::transport::compression::{PREFIX_BYTES, stored_prefix};
 use crate::transport::message_class::ClassCounts;
 use bytes::Buf;
 use std::io;
@@ -63,6 +65,9 @@ pub(crate) struct BatchFormat {
     /// The socket supports vectored writes. Otherwise all payloads are copied, because one call per slice
     /// would cost more.
     pub(crate) is_vectored: bool,
+    /// The stream is compressed, so each chunk is a stored pack.
+    #[cfg_attr(not(feature = "compression"), allow(dead_code, reason = "no stream is compressed"))]
+    pub(crate) is_packed: bool,
 }
 
 /// Encoded frames, in the order in which they were sent.
@@ -75,6 +80,9 @@ pub(crate) struct Batch {
     bytes_max: usize,
     /// The room for the chunk's size.
     chunk_size: Option<Later>,
+    /// The room for the prefix of the stored pack.
+    #[cfg(feature = "compression")]
+    pack_prefix: Option<Later>,
     /// Payloads of this length and more are queued by reference. The second value applies while the writer is
     /// behind, and the first value otherwise.
     refer_bytes_min: [usize; 2],
@@ -110,6 +118,10 @@ impl Batch {
         // Reserve the usual size at once. Otherwise each of the reused batches would grow step by step.
         self.buffer.reserve(BEHIND_BYTES.min(bytes_max), 0);
         self.chunk_size = format.is_chunked.then(|| self.buffer.put_later(CHUNK_HEAD_BYTES_MAX));
+        #[cfg(feature = "compression")]
+        {
+            self.pack_prefix = format.is_packed.then(|| self.buffer.put_later(PREFIX_BYTES));
+        }
         self.refer_bytes_min = match format.is_vectored {
             true => [SHARE_BYTES_MIN, REFER_BYTES_MIN],
             false => [usize::MAX; 2],
@@ -182,16 +194,27 @@ impl Batch {
         let Some(chunk_size) = self.chunk_size.take() else {
             return;
         };
-        let mut room = [0; CHUNK_HEAD_BYTES_MAX];
-        // A batch exceeds its limit by at most one frame, and no frame is as long as 4 GiB.
-        let bytes = u32::try_from(self.bytes).unwrap_or(u32::MAX);
-        let start = chunk_head(bytes, &mut room);
-        self.buffer.fill(chunk_size, &room);
+        let len = self.bytes;
+        #[cfg(feature = "compression")]
+        let len = self.pack_prefix.take().map_or(len, |prefix| {
+            self.buffer.fill(prefix, &stored_prefix(len));
+            PREFIX_BYTES + len
+        });
         self.buffer.put_framing(CHUNK_END);
-        self.buffer.advance(start);
+        fill_chunk_size(&mut self.buffer, chunk_size, len);
     }
 
     pub(crate) fn buffer(&mut self) -> &mut WriteQueue {
         &mut self.buffer
     }
+}
+
+/// Writes the size of a chunk into its room at the start of `buffer`, and drops the unused room.
+#[inline]
+pub(super) fn fill_chunk_size(buffer: &mut WriteQueue, later: Later, len: usize) {
+    let mut room = [0; CHUNK_HEAD_BYTES_MAX];
+    // A batch exceeds its limit by at most one frame, and no frame is as long as 4 GiB.
+    let start = chunk_head(u32::try_from(len).unwrap_or(u32::MAX), &mut room);
+    buffer.fill(later, &room);
+    buffer.advance(start);
 }

@@ -14,6 +14,10 @@ mod batch;
 mod direct;
 mod encoder;
 mod joined;
+#[cfg(feature = "compression")]
+mod packed_request;
+#[cfg(feature = "compression")]
+mod packing;
 mod pipeline;
 mod queue;
 mod shares;

@@ -18,6 +18,8 @@
 
 use super::batch::BatchFormat;
 use super::encoder::{Encoder, RequestEncoder};
+#[cfg(feature = "compression")]
+use super::packed_request::pack_request;
 use super::queue::{Next, SendQueue, TakenBatch};
 use super::writer::poll_write;
 use crate::transport::client::{HttpClient, MESSAGE_LINE, check_post_response, message_head};
@@ -36,7 +38,7 @@ use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
-const FORMAT: BatchFormat = BatchFormat { is_chunked: false, is_vectored: true };
+const FORMAT: BatchFormat = BatchFormat { is_chunked: false, is_vectored: true, is_packed: false };
 
 /// How long an unused connection may be used again. etcd closes it after 5 s.
 const REUSE_MAX: Duration = Duration::from_secs(4);
@@ -89,6 +91,8 @@ impl<M: TransportMessage> PipelineWriter<M> {
             batch: None,
             client: None,
             was_answered: false,
+            #[cfg(feature = "compression")]
+            packer: None,
         })
     }
 
@@ -148,6 +152,9 @@ pub(crate) struct Attached<M: TransportMessage> {
     client: Option<(HttpClient, Instant)>,
     /// Whether the peer has accepted a message since the lane was opened.
     was_answered: bool,
+    /// Exists once a large message was posted to a peer that compresses.
+    #[cfg(feature = "compression")]
+    packer: Option<crate::transport::compression::Packer>,
 }
 
 impl<M: TransportMessage> Attached<M> {
@@ -227,6 +234,16 @@ impl<M: TransportMessage> Attached<M> {
         let Some(TakenBatch { batch, .. }) = &mut self.batch else {
             return Ok(None);
         };
+        // The open stream shows that the peer compresses. With groups, it carries the large messages itself.
+        #[cfg(feature = "compression")]
+        if !self.context.identity.has_groups
+            && self.peer.queue(crate::transport::StreamKind::Message).is_packed()
+        {
+            let head = || message_head(&self.context.identity, self.peer.id, &self.url);
+            pack_request(batch.buffer(), &mut self.packer, head)
+                .await
+                .map_err(ConnectionError::Io)?;
+        }
         let mut client = match self.client.take() {
             Some((client, used)) if used.elapsed() < REUSE_MAX && !client.is_outdated() => client,
             _ => HttpClient::dial(&self.context, &self.peer, &self.url).await?,

@@ -11,6 +11,8 @@ use super::batch::{Batch, BatchFormat};
 use super::direct::Direct;
 use super::encoder::Encoder;
 use super::joined::Joined;
+#[cfg(feature = "compression")]
+use super::packing::Packing;
 use super::queue::{Next, SendQueue, TakenBatch};
 use super::slices::with_slices;
 use crate::http::LAST_CHUNK;
@@ -55,6 +57,8 @@ pub(crate) struct StreamWriter<'a> {
     current: Option<TakenBatch>,
     /// `None` if the socket is not TCP. TLS copies the slices anyway.
     joined: Option<Joined>,
+    #[cfg(feature = "compression")]
+    packing: Option<Box<Packing>>,
     /// A part of `current` is written, and the rest is not.
     is_within_batch: bool,
     /// The socket has not accepted the whole `current` at once.
@@ -79,17 +83,21 @@ impl<'a> StreamWriter<'a> {
         counters: &'a StreamCounters,
         timeouts: &Timeouts,
         carriage: Carriage,
+        is_packed: bool,
         on_written: &'a (dyn Fn(usize) + Sync),
     ) -> Option<Self> {
         let is_chunked = carriage != Carriage::UntilClose;
-        let format = BatchFormat { is_chunked, is_vectored: socket.is_write_vectored() };
+        let format = BatchFormat { is_chunked, is_vectored: socket.is_write_vectored(), is_packed };
         let number = queue.attach(format, encoder)?;
-        if let Carriage::Appends | Carriage::Answers = carriage {
+        // A direct write would not be compressed.
+        if matches!(carriage, Carriage::Appends | Carriage::Answers) && !is_packed {
             queue.set_direct(number, (**socket).as_tcp().and_then(Direct::new));
         }
         Some(Self {
             number,
             joined: (**socket).as_tcp().map(|_| Joined::default()),
+            #[cfg(feature = "compression")]
+            packing: is_packed.then(|| Box::new(Packing::new())),
             queue,
             counters,
             on_written,
@@ -221,6 +229,12 @@ impl<'a> StreamWriter<'a> {
                         self.counters.wrote(bytes);
                         // A plain TCP socket has no buffer of its own to flush.
                         (self.has_progressed, self.needs_flush) = (true, self.joined.is_none());
+                        #[cfg(feature = "compression")]
+                        if let Some(packing) = &mut self.packing
+                            && batch.buffer().is_empty()
+                        {
+                            packing.refill(batch.buffer())?;
+                        }
                         self.is_within_batch = !batch.buffer().is_empty();
                     }
                 }
@@ -239,7 +253,13 @@ impl<'a> StreamWriter<'a> {
                 }
             }
             match self.queue.next(self.number, written.take(), cx.waker()) {
-                Next::Write(batch) => self.current = Some(batch),
+                Next::Write(batch) => {
+                    self.current = Some(batch);
+                    #[cfg(feature = "compression")]
+                    if let (Some(packing), Some(taken)) = (&mut self.packing, &mut self.current) {
+                        packing.begin(&mut taken.batch)?;
+                    }
+                }
                 Next::Wait if self.needs_flush => {
                     ready!(Pin::new(&mut *socket).poll_flush(cx))?;
                     (self.has_progressed, self.needs_flush) = (true, false);

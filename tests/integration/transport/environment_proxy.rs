@@ -11,6 +11,7 @@ struct Site {
     behind: Network,
     proxy: HttpProxy,
     scheme: &'static str,
+    compresses: bool,
 }
 
 impl Site {
@@ -18,7 +19,7 @@ impl Site {
         let (direct, behind) = (Network::default(), Network::default());
         let proxy = HttpProxy::new(behind.clone(), mode);
         direct.set(&url("proxy"), Endpoint::Proxy(proxy.clone()));
-        Self { direct, behind, proxy, scheme: "http" }
+        Self { direct, behind, proxy, scheme: "http", compresses: false }
     }
 
     /// Starts member 1 or 2, which the proxy reaches. `direct` says where a direct dial leads, if not to the member.
@@ -27,6 +28,7 @@ impl Site {
         let proxies = Proxies::from_variables(|it| (it == "http_proxy").then(|| value.clone()));
         let member = Member::with(id, &self.direct, |config| {
             (config.proxies, config.is_duplex) = (Some(proxies), true);
+            config.compresses = self.compresses;
             config.snapshot_limits.uses_threads = false;
         });
         let (own, endpoint) = (url(&format!("m{id}")), Endpoint::Member(member.transport.clone()));
@@ -47,6 +49,25 @@ impl Site {
     fn assert_only_probes(&self) {
         let requests = self.proxy.requests();
         assert!(requests.iter().all(|it| it.ends_with("/raft/probing")), "{requests:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_are_compressed_through_the_proxy() {
+    let kinds = [("http", Mode::Forwards), ("http", Mode::Closes), ("socks5", Mode::Forwards)];
+    for (scheme, mode) in kinds {
+        let site = Site { scheme, compresses: true, ..Site::new(mode) };
+        let [one, two] = site.pair(Some(Endpoint::Refuses)).await;
+        let sent = appends(&[10, 500_000]);
+        one.send_all(&sent);
+        assert!(two.receive(2).await == sent);
+        one.send_and_settle(&[proposal(500_000)]).await;
+        assert!(two.receive(1).await == [proposal(500_000)]);
+        let stats = one.peer(2);
+        assert!(
+            stats.streams[0].written_bytes + stats.pipeline.written_bytes < 5000,
+            "{scheme}, {mode:?}"
+        );
     }
 }
 

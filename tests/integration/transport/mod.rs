@@ -8,6 +8,7 @@ mod accepting;
 mod calls;
 mod calls_wire;
 mod cleartext;
+mod compression;
 mod config;
 mod delivery;
 mod dialing;

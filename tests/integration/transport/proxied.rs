@@ -36,6 +36,17 @@ fn messages(indexes: std::ops::Range<u64>) -> Vec<Message> {
 }
 
 #[tokio::test]
+async fn compressed_streams_pass_however_their_bytes_are_cut() {
+    let ([one, two], _proxies) = pair_through_proxies(false, |it| it.compresses = true).await;
+    wait_until("all streams", || all_open(&one.peer(2)) && all_open(&two.peer(1))).await;
+    for message in super::compression::mixed_appends().chunks(1) {
+        one.send_all(message);
+        assert!(two.receive(1).await == message);
+    }
+    assert!(one.peer(2).streams[0].written_bytes < 1 << 20);
+}
+
+#[tokio::test]
 async fn each_posted_message_arrives_unchanged_or_is_reported() {
     let ([one, two], proxies) = pair_through_proxies(true, |_| {}).await;
     let (mut sent, mut received) = (Vec::new(), Vec::new());

@@ -101,6 +101,28 @@ fn slow_with(sends_parts: bool) -> impl Fn(&mut TransportConfig) {
 }
 
 #[tokio::test]
+async fn parts_shrink_if_both_members_compress_and_survive_faults() {
+    let random = super::compression::noise(1 << 20);
+    // Each byte of the first 4 MiB has two random bits.
+    let letters = super::compression::noise(4 << 20).into_iter().map(|byte| byte & 3);
+    let expected: Vec<u8> = letters.chain(random).collect();
+    let (breaks, flips) = (Fault::Breaks { every: 900_000 }, Fault::FlipsABit { every: 900_000 });
+    for (compresses, fault, passed) in [
+        ([true, true], Fault::None, 2 << 20..3 << 20),
+        ([true, false], Fault::None, 5 << 20..6 << 20),
+        ([false, true], Fault::None, 5 << 20..6 << 20),
+        ([true, true], breaks, 2 << 20..usize::MAX),
+        ([true, true], flips, 2 << 20..usize::MAX),
+    ] {
+        let two = Member::of(config_with(2, |it| it.compresses = compresses[1]));
+        let (one, two, link) = connect_to(two, fault, |it| it.compresses = compresses[0]);
+        send(&one, body(expected.clone())).outcome().await.unwrap();
+        assert!(two.recorder.databases() == [Ok(expected.clone())]);
+        assert!(passed.contains(&link.passed.load(Relaxed)), "{compresses:?}: {:?}", link.passed);
+    }
+}
+
+#[tokio::test]
 async fn continues_where_a_broken_connection_left_it() {
     let (one, two, link) = connect(Fault::Breaks { every: 3 << 20 }, |_| {});
     let expected = database(16 << 20);

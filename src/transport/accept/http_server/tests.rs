@@ -151,7 +151,7 @@ fn time_of(reply: &str) -> Timestamp {
 }
 
 fn stream(kind: StreamKind, is_chunked: bool) -> Step {
-    Step::OpenStream { codec: kind.into(), to: MemberId(2), is_chunked }
+    Step::OpenStream { codec: kind.into(), to: MemberId(2), is_chunked, is_packed: false }
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn sends_the_same_bytes_as_etcd() {
                 assert_eq!(&reply[9..12], status.to_string(), "{name}");
                 assert_eq!(&reply[head..], text, "{name}");
             }
-            Step::OpenStream { codec, to, is_chunked } => {
+            Step::OpenStream { codec, to, is_chunked, .. } => {
                 let kind = codec.kind();
                 assert!(request.contains(&format!("/{kind}/{to}")), "{name}");
                 assert_eq!(is_chunked, !name.starts_with("http/1.0"), "{name}");
@@ -344,7 +344,10 @@ fn opens_streams_for_etcd_and_for_this_crate() {
             server.unparsed.extend_from_slice(request.as_bytes());
             let step = server.next(&identity, |_, _| Membership::Peer, || NOW, &mut Vec::new());
             let to = MemberId(0x8211_f1d0_f64f_3269);
-            assert_eq!(step, Step::OpenStream { codec: kind.into(), to, is_chunked: true });
+            assert_eq!(
+                step,
+                Step::OpenStream { codec: kind.into(), to, is_chunked: true, is_packed: false }
+            );
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::transport::ConnectionError;
 use crate::transport::stream_codec::StreamCodec;
 use bytes::Bytes;
 
-const FORMAT: BatchFormat = BatchFormat { is_chunked: true, is_vectored: true };
+const FORMAT: BatchFormat = BatchFormat { is_chunked: true, is_vectored: true, is_packed: false };
 const PLAIN: Sending = Sending::of(GroupId(0));
 
 fn queue() -> SendQueue {
@@ -161,6 +161,7 @@ async fn a_read_timeout_does_not_end_the_body_within_a_direct_write() {
         &counters,
         &timeouts,
         Carriage::Appends,
+        false,
         &drop,
     )
     .unwrap();

@@ -177,9 +177,9 @@ async fn send<M: TransportMessage>(
         }
     };
     let result = async {
-        if let Some(client) = opened? {
+        if let Some(opened) = opened? {
             *has_parts = true;
-            return parts::send(target, id, (client, url.clone()), envelope, body).await;
+            return parts::send(target, id, (opened, url.clone()), envelope, body).await;
         }
         peer.until_moved(&url, whole::send(target, &url, envelope, body)).await?
     };

@@ -9,7 +9,9 @@ use super::Target;
 use super::pieces::{Pieces, Unread};
 use crate::buf::WriteQueue;
 use crate::http::{HeadLimits, ResponseHead};
-use crate::transport::client::{HttpClient, check_post_response, part_head};
+use crate::transport::client::{HttpClient, check_post_response, part_head, with_compression};
+#[cfg(feature = "compression")]
+use crate::transport::compression::PartPacker;
 use crate::transport::snapshot_part::{DAMAGED, PartHead, PartKind, SNAPSHOT};
 use crate::transport::{ConnectionError, PeerUrl, SnapshotBody, TransportMessage};
 use bytes::Buf;
@@ -24,12 +26,20 @@ use tokio::time::{Instant, sleep, timeout};
 /// How many parts may be unanswered. Together they have 8 MiB, which fills 1 Gbit/s at a round trip of 60 ms.
 const WINDOW_PARTS: usize = 32;
 
-/// Announces a snapshot. Returns the connection, or `None` if parts cannot be sent.
+/// A snapshot that the peer expects.
+pub(super) struct Opened {
+    client: HttpClient,
+    /// Set if both members compress.
+    #[cfg(feature = "compression")]
+    packer: Option<PartPacker>,
+}
+
+/// Announces a snapshot. Returns `None` if parts cannot be sent.
 pub(super) async fn open<M: TransportMessage>(
     target: &Target<'_, M>,
     id: u64,
     url: &PeerUrl,
-) -> Result<Option<HttpClient>, ConnectionError> {
+) -> Result<Option<Opened>, ConnectionError> {
     let Target { context, peer, group } = *target;
     let (config, head) = (&context.config, PartHead { id, ..PartHead::default() });
     let request = part_head(&context.identity, PartKind::Open, head, 0, (peer.id, group), url);
@@ -43,7 +53,12 @@ pub(super) async fn open<M: TransportMessage>(
         return Ok(None);
     }
     let (text, _) = client.text(&response, config.timeouts.head).await;
-    check_post_response(response.status, &text).map(|()| Some(client))
+    check_post_response(response.status, &text)?;
+    Ok(Some(Opened {
+        client,
+        #[cfg(feature = "compression")]
+        packer: context.identity.compresses_with(&response.headers).then(PartPacker::default),
+    }))
 }
 
 /// Tells the peer that no more parts follow. If that fails, the peer gives up by itself.
@@ -61,7 +76,7 @@ pub(super) async fn cancel<M: TransportMessage>(target: &Target<'_, M>, id: u64)
 pub(super) async fn send<M: TransportMessage>(
     target: &Target<'_, M>,
     id: u64,
-    (client, mut url): (HttpClient, PeerUrl),
+    (opened, mut url): (Opened, PeerUrl),
     envelope: WriteQueue,
     body: SnapshotBody,
 ) -> Result<u64, ConnectionError> {
@@ -75,8 +90,17 @@ pub(super) async fn send<M: TransportMessage>(
     };
     let pieces = Pieces::new(unread, context.config.snapshot_limits.uses_threads);
     let unanswered = VecDeque::new();
-    let mut sender = Sender { target, id, pieces, offset: 0, unanswered, broken_since: None };
-    let mut client = Ok(client);
+    let mut sender = Sender {
+        target,
+        id,
+        pieces,
+        offset: 0,
+        unanswered,
+        broken_since: None,
+        #[cfg(feature = "compression")]
+        packer: opened.packer,
+    };
+    let mut client = Ok(opened.client);
     loop {
         let failure = match client {
             Ok(client) => {
@@ -125,6 +149,8 @@ enum Failure {
 struct Part {
     head: PartHead,
     bytes: Vec<u8>,
+    /// The body of the request, if the part is compressed.
+    packed: Option<Vec<u8>>,
 }
 
 struct Sender<'a, M> {
@@ -136,6 +162,8 @@ struct Sender<'a, M> {
     unanswered: VecDeque<Part>,
     /// When the first connection broke since the peer last accepted a part.
     broken_since: Option<Instant>,
+    #[cfg(feature = "compression")]
+    packer: Option<PartPacker>,
 }
 
 impl<M: TransportMessage> Sender<'_, M> {
@@ -177,7 +205,11 @@ impl<M: TransportMessage> Sender<'_, M> {
         let checksum = piece.checksum.unwrap_or_default();
         let head = PartHead { id: self.id, offset: self.offset, checksum };
         self.offset += piece.bytes.len() as u64;
-        self.unanswered.push_back(Part { head, bytes: piece.bytes });
+        #[cfg(feature = "compression")]
+        let packed = self.packer.as_mut().and_then(|packer| packer.pack(&piece.bytes));
+        #[cfg(not(feature = "compression"))]
+        let packed = None;
+        self.unanswered.push_back(Part { head, bytes: piece.bytes, packed });
         Ok(())
     }
 
@@ -189,14 +221,16 @@ impl<M: TransportMessage> Sender<'_, M> {
         url: &PeerUrl,
     ) -> Result<(), ConnectionError> {
         let Target { context, peer, group } = *self.target;
-        let Part { head, bytes } = &self.unanswered[position];
+        let Part { head, bytes, packed } = &self.unanswered[position];
+        let body = packed.as_ref().unwrap_or(bytes);
         let kind = if bytes.is_empty() { PartKind::End } else { PartKind::Part };
-        let head = part_head(&context.identity, kind, *head, bytes.len(), (peer.id, group), url);
+        let head = part_head(&context.identity, kind, *head, body.len(), (peer.id, group), url);
+        let head = with_compression(head, packed.is_some());
         let head = client.addressed(&head);
         context.pacer.admit(bytes.len()).await;
         let within = context.config.timeouts.write;
         let stalled = |_| ConnectionError::WriteTimeout(within);
-        let mut request = Buf::chain(&head[..], &bytes[..]);
+        let mut request = Buf::chain(&head[..], &body[..]);
         while request.has_remaining() {
             let written = timeout(within, client.socket.write_buf(&mut request)).await;
             if written.map_err(stalled)?.map_err(ConnectionError::Io)? == 0 {

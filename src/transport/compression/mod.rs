@@ -1,0 +1,54 @@
+//! Compression between members of raftwire. Sans-IO. `docs/wire.md` describes the protocol.
+//!
+//! The body of a compressed stream consists of packs. Their contents together are the usual stream.
+//!
+//! ```text
+//! 00 | length: 4 | bytes of the stream                  a stored pack
+//! 01 | length: 4 | the next blocks of the zstd frame    a compressed pack
+//! ```
+//!
+//! All compressed packs of a connection continue one frame of Zstandard, so a message can refer to earlier ones.
+//! Stored packs bypass that frame, so data that does not shrink is not copied into its window.
+//!
+//! `send/packing.rs` and `receive/unpacking.rs` connect this to the streams.
+
+mod backoff;
+mod packer;
+mod part;
+mod unpacker;
+
+pub(crate) use packer::Packer;
+pub(crate) use part::{PartPacker, unpack_part};
+pub use unpacker::Unpacker;
+pub(crate) use unpacker::charge_state;
+
+/// The length of the prefix of a pack.
+pub(crate) const PREFIX_BYTES: usize = 5;
+const STORED: u8 = 0;
+const COMPRESSED: u8 = 1;
+
+/// How many bytes of the stream a compressed pack may contain. This is the largest block of Zstandard.
+pub(crate) const PLAIN_BYTES_MAX: usize = 128 << 10;
+
+/// An upper bound for the memory of an unpacker, with its window and the buffer of its reader.
+pub(crate) const STATE_BYTES: usize = 1 << 20;
+
+/// The window has 256 KiB. A receiver refuses a larger one.
+const WINDOW_LOG: u32 = 18;
+
+/// The fastest level that still has entropy coding.
+const LEVEL: i32 = 1;
+
+/// Returns the prefix of a stored pack of `len` bytes.
+pub(crate) fn stored_prefix(len: usize) -> [u8; PREFIX_BYTES] {
+    prefix(STORED, len)
+}
+
+fn prefix(kind: u8, len: usize) -> [u8; PREFIX_BYTES] {
+    // A pack has at most one batch, and no batch is as long as 4 GiB.
+    let [a, b, c, d] = u32::try_from(len).unwrap_or(u32::MAX).to_be_bytes();
+    [kind, a, b, c, d]
+}
+
+#[cfg(test)]
+mod tests;

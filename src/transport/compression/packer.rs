@@ -1,0 +1,72 @@
+//! Compresses the bytes of a stream into packs.
+
+use super::backoff::Backoff;
+use super::{COMPRESSED, LEVEL, PLAIN_BYTES_MAX, PREFIX_BYTES, WINDOW_LOG, prefix};
+use crate::buf::WriteQueue;
+use bytes::Buf;
+use std::io;
+use zstd_safe::{
+    CCtx, CParameter, InBuffer, OutBuffer, ResetDirective, compress_bound, get_error_name,
+};
+
+/// Fewer bytes than this are always stored. Heartbeats and answers would gain only a few bytes.
+const PLAIN_BYTES_MIN: usize = 128;
+
+/// The compressor of one connection. It allocates its window for the first pack.
+pub(crate) struct Packer {
+    pub(super) context: CCtx<'static>,
+    backoff: Backoff,
+}
+
+impl Packer {
+    pub(crate) fn new() -> Self {
+        let mut context = CCtx::create();
+        for parameter in [CParameter::CompressionLevel(LEVEL), CParameter::WindowLog(WINDOW_LOG)] {
+            context.set_parameter(parameter).expect("the constants are within zstd's bounds");
+        }
+        Self { context, backoff: Backoff::default() }
+    }
+
+    /// Lets the next pack begin a new frame, for a new unpacker. The back-off goes on.
+    pub(crate) fn begin_frame(&mut self) -> io::Result<()> {
+        self.context.reset(ResetDirective::SessionOnly).map(drop).map_err(failed)
+    }
+
+    /// Returns whether the next `len` bytes go into a stored pack. If not, call [`pack`](Self::pack).
+    pub(crate) fn stores(&mut self, len: usize) -> bool {
+        len < PLAIN_BYTES_MIN || self.backoff.skips(len)
+    }
+
+    /// Takes at most `len` bytes from `plain`, and appends them to `out` as one compressed pack.
+    ///
+    /// Returns how many bytes it took. The pack must be sent even if it has not shrunk, because later packs may refer to it.
+    pub(crate) fn pack(
+        &mut self,
+        plain: &mut impl Buf,
+        len: usize,
+        out: &mut WriteQueue,
+    ) -> io::Result<usize> {
+        let len = self.backoff.attempt_bytes(len.min(PLAIN_BYTES_MAX));
+        let later = out.put_later(PREFIX_BYTES);
+        let mut output = OutBuffer::around(out.tail(compress_bound(len)));
+        let mut plain = plain.take(len);
+        while plain.has_remaining() {
+            let mut input = InBuffer::around(plain.chunk());
+            self.context.compress_stream(&mut output, &mut input).map_err(failed)?;
+            let taken = input.pos();
+            plain.advance(taken);
+        }
+        if self.context.flush_stream(&mut output).map_err(failed)? > 0 {
+            return Err(io::Error::other("cannot compress: the pack exceeds zstd's own bound"));
+        }
+        let packed = output.pos();
+        out.commit(packed);
+        out.fill(later, &prefix(COMPRESSED, packed));
+        self.backoff.record(len, packed);
+        Ok(len)
+    }
+}
+
+fn failed(code: usize) -> io::Error {
+    io::Error::other(format!("cannot compress: {}", get_error_name(code)))
+}

@@ -1,0 +1,142 @@
+//! Reads a compressed stream: removes the HTTP framing and the packs, and puts the frames into the decoder's room.
+//!
+//! The rest of a long stored pack is read straight into that room, so data that does not shrink is hardly copied.
+//!
+//! `compression` has the format, and `delivery.rs` decodes the frames.
+
+use crate::buf::{Charge, Pool};
+use crate::error::DecodeError;
+use crate::http::{Body, Step};
+use crate::transport::compression::{Unpacker, charge_state};
+use crate::transport::{BoxSocket, ConnectionError};
+use bytes::{Buf, BufMut, BytesMut};
+use std::pin::pin;
+use std::task::{Context, Poll, ready};
+use tokio::io::AsyncReadExt;
+
+/// How much is read at once into the own buffer.
+const INPUT_BYTES: usize = 16 << 10;
+
+/// From this length on, the rest of a stored pack is read straight into the decoder's room.
+const DIRECT_BYTES_MIN: usize = 4 << 10;
+
+/// Such a read also takes this much of what follows, which is enough for the framing and the prefix of the next pack.
+const PEEK_BYTES: usize = 64;
+
+/// How many bytes one call produces at most, so that the other tasks run in between.
+const PLAIN_BYTES_MAX: usize = 1 << 20;
+
+/// The decompression of one connection.
+pub(super) struct Unpacking {
+    body: Body,
+    unpacker: Unpacker,
+    /// Received bytes. The first `payload` of them have passed `body`.
+    input: BytesMut,
+    payload: usize,
+    _charge: Charge,
+}
+
+/// What a call has achieved. At least one of the numbers is not 0.
+pub(super) struct Progress {
+    /// Bytes from the socket.
+    pub(super) read: usize,
+    /// Bytes for the decoder.
+    pub(super) plain: usize,
+}
+
+impl Unpacking {
+    /// `early` was read together with the head. Fails if the budget of `pool` has no room for the window.
+    pub(super) fn new(body: Body, early: &[u8], pool: &Pool) -> Result<Self, DecodeError> {
+        let _charge = charge_state(pool)?;
+        Ok(Self { body, unpacker: Unpacker::default(), input: early.into(), payload: 0, _charge })
+    }
+
+    /// Appends up to `room` bytes of frames to `out`, with at most one read. Returns `None` at the end of the body.
+    pub(super) fn poll_read(
+        &mut self,
+        socket: &mut BoxSocket,
+        out: &mut BytesMut,
+        room: usize,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Option<Progress>, ConnectionError>> {
+        let (start, room) = (out.len(), room.min(PLAIN_BYTES_MAX));
+        let mut unpacked = self.unpack(out, start + room);
+        let mut read = 0;
+        if out.len() == start {
+            unpacked?;
+            if !self.body.is_over() {
+                read = ready!(self.poll_socket(socket, out, room, cx))?;
+            }
+            if read == 0 {
+                return Poll::Ready(self.finish().map(|()| None));
+            }
+            unpacked = self.unpack(out, start + room);
+        }
+        // The frames before an error are delivered first. The next call returns the error again.
+        drop(unpacked);
+        Poll::Ready(Ok(Some(Progress { read, plain: out.len() - start })))
+    }
+
+    /// Unpacks the received bytes, until `out` has the length `end`.
+    fn unpack(&mut self, out: &mut BytesMut, end: usize) -> Result<(), ConnectionError> {
+        while out.len() < end {
+            let mut payload = self.input.split_at(self.payload).0;
+            let plain = self.unpacker.next(&mut payload, end - out.len());
+            let plain = plain.map_err(ConnectionError::InvalidCompression)?;
+            let (is_exhausted, left) = (plain.is_empty(), payload.len());
+            out.extend_from_slice(plain);
+            self.input.advance(self.payload - left);
+            self.payload = left;
+            if is_exhausted {
+                match self.body.step(&self.input)? {
+                    Some(Step::Framing(len)) => self.input.advance(len),
+                    Some(Step::Payload(len)) => self.payload = len,
+                    Some(Step::End) | None => break,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads once. All earlier bytes must be unpacked.
+    fn poll_socket(
+        &mut self,
+        socket: &mut BoxSocket,
+        out: &mut BytesMut,
+        room: usize,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<usize, ConnectionError>> {
+        self.input.reserve(INPUT_BYTES);
+        let stored = self.unpacker.stored_left().min(self.missing_bytes());
+        if stored < DIRECT_BYTES_MIN {
+            return pin!(socket.read_buf(&mut self.input)).poll(cx).map_err(ConnectionError::Io);
+        }
+        let start = out.len();
+        let mut limited = (&mut *out).limit(room.min(stored.saturating_add(PEEK_BYTES)));
+        let read = pin!(socket.read_buf(&mut limited)).poll(cx);
+        let read = ready!(read).map_err(ConnectionError::Io)?;
+        let len = read.min(stored);
+        let (mut plain, rest) = out.split_at(start).1.split_at(len);
+        self.input.extend_from_slice(rest);
+        // Both only count these bytes.
+        self.body.step(plain)?;
+        self.unpacker.next(&mut plain, stored).map_err(ConnectionError::InvalidCompression)?;
+        out.truncate(start + len);
+        Poll::Ready(Ok(read))
+    }
+
+    /// Returns how many bytes are missing of the current HTTP chunk.
+    pub(super) fn missing_bytes(&self) -> usize {
+        usize::try_from(self.body.payload_left()).unwrap_or(usize::MAX)
+    }
+
+    /// Checks whether the stream may end here.
+    fn finish(&self) -> Result<(), ConnectionError> {
+        self.body.finish()?;
+        if !self.input.is_empty() {
+            return Err(ConnectionError::UnexpectedBytes);
+        }
+        let truncated = ConnectionError::InvalidCompression("the body ends within a pack");
+        self.unpacker.is_between_packs().then_some(()).ok_or(truncated)
+    }
+}

@@ -1,0 +1,54 @@
+//! Compresses the request of a large posted message.
+//!
+//! Each request has a frame of Zstandard of its own, because a proxy may pass it on over any connection.
+//!
+//! `pipeline.rs` writes the request, and `accept/message_request.rs` reads it.
+
+use crate::buf::WriteQueue;
+use crate::transport::client::with_compression;
+use crate::transport::compression::{Packer, stored_prefix};
+use bytes::{Buf, Bytes};
+use std::io;
+use tokio::task::yield_now;
+
+/// A shorter request is sent as it is. Without earlier messages to refer to, it would gain little.
+const REQUEST_BYTES_MIN: usize = 4 << 10;
+
+/// Replaces `request` with a compressed one, unless the back-off of `packer` advises against it.
+///
+/// `head` returns the new head, before and after the value of `Content-Length`.
+pub(super) async fn pack_request(
+    request: &mut WriteQueue,
+    packer: &mut Option<Packer>,
+    head: impl FnOnce() -> (Vec<u8>, Vec<u8>),
+) -> io::Result<()> {
+    if request.len() < REQUEST_BYTES_MIN {
+        return Ok(());
+    }
+    let packer = packer.get_or_insert_with(Packer::new);
+    if packer.stores(request.len()) {
+        return Ok(());
+    }
+    // The encoder has copied the whole head into the first slice.
+    let Some(end) = request.chunk().windows(4).position(|bytes| bytes == b"\r\n\r\n") else {
+        return Ok(());
+    };
+    request.advance(end + 4);
+    packer.begin_frame()?;
+    let (mut packs, length) = (WriteQueue::new(), (request.len() as u64).to_be_bytes());
+    packs.put_framing(&stored_prefix(length.len()));
+    packs.put_framing(&length);
+    while let left @ 1.. = request.len() {
+        if packer.stores(left) {
+            packs.put_framing(&stored_prefix(left));
+            break;
+        }
+        packer.pack(request, left, &mut packs)?;
+        yield_now().await;
+    }
+    let (before, after) = head();
+    let length = (packs.len() + request.len()).to_string();
+    let head = with_compression([&before[..], length.as_bytes(), &after].concat(), true);
+    request.prepend(Bytes::from([&head[..], packs.chunk()].concat()));
+    Ok(())
+}

@@ -1,0 +1,75 @@
+//! Replaces the content of a batch with compressed packs, one after the other.
+//!
+//! A sealed batch is already a chunk with one stored pack, so a batch that is not compressed is not touched. Any other
+//! batch hands its buffer over, and gets a chunk with the next pack each time that the last one is written. So the writer
+//! yields between the packs of a large message, and compresses no faster than the link carries them.
+//!
+//! `compression` has the format, and `writer.rs` makes the writes.
+
+use super::batch::{Batch, fill_chunk_size};
+use crate::buf::WriteQueue;
+use crate::http::{CHUNK_END, CHUNK_HEAD_BYTES_MAX};
+use crate::transport::compression::{PREFIX_BYTES, Packer, stored_prefix};
+use bytes::Buf;
+use std::io;
+use std::mem::swap;
+
+/// The compression of one connection.
+pub(super) struct Packing {
+    packer: Packer,
+    /// While `has_swapped`, this is the batch's own buffer, and the batch has the buffer for packs.
+    other: WriteQueue,
+    has_swapped: bool,
+    /// How many bytes of the batch belong to no pack yet.
+    left: usize,
+}
+
+impl Packing {
+    pub(super) fn new() -> Self {
+        Self { packer: Packer::new(), other: WriteQueue::new(), has_swapped: false, left: 0 }
+    }
+
+    /// Prepares a sealed batch of which nothing is written.
+    pub(super) fn begin(&mut self, batch: &mut Batch) -> io::Result<()> {
+        let len = batch.bytes();
+        if self.packer.stores(len) {
+            return Ok(());
+        }
+        swap(batch.buffer(), &mut self.other);
+        (self.has_swapped, self.left) = (true, len);
+        self.other.advance(self.other.len() - len - CHUNK_END.len());
+        self.put_compressed(batch.buffer())
+    }
+
+    /// Fills the written buffer of the batch again. The buffer stays empty if the whole batch is written.
+    pub(super) fn refill(&mut self, out: &mut WriteQueue) -> io::Result<()> {
+        if !self.has_swapped {
+            return Ok(());
+        }
+        if self.left == 0 {
+            swap(out, &mut self.other);
+            self.has_swapped = false;
+        } else if self.packer.stores(self.left) {
+            // The batch's own buffer follows with the rest of this chunk.
+            let size = out.put_later(CHUNK_HEAD_BYTES_MAX);
+            out.put_framing(&stored_prefix(self.left));
+            fill_chunk_size(out, size, PREFIX_BYTES + self.left);
+            self.left = 0;
+        } else {
+            self.put_compressed(out)?;
+        }
+        Ok(())
+    }
+
+    fn put_compressed(&mut self, out: &mut WriteQueue) -> io::Result<()> {
+        let size = out.put_later(CHUNK_HEAD_BYTES_MAX);
+        self.left -= self.packer.pack(&mut self.other, self.left, out)?;
+        let len = out.len() - CHUNK_HEAD_BYTES_MAX;
+        out.put_framing(CHUNK_END);
+        fill_chunk_size(out, size, len);
+        if self.left == 0 {
+            self.other.clear();
+        }
+        Ok(())
+    }
+}
