@@ -36,6 +36,7 @@ use raftwire::buf::PoolConfig;
 use raftwire::codec::{CodecConfig, Frame, Mode};
 use raftwire::error::{DecodeError, DecodeErrorKind, Fault};
 use raftwire::raftpb::{Dialect, Message};
+use raftwire::transport::Unpacker;
 use raftwire_storage::wal::{Tail, WalError};
 use recording::{Recording, StreamRequest};
 use std::io::{self, BufWriter, IsTerminal, Read, StdoutLock, Write};
@@ -145,6 +146,8 @@ fn print_each<T>(
 /// Decodes and prints one stream.
 struct Inspector<'a, W> {
     unframer: Unframer,
+    /// Exists once a compressed stream has begun.
+    unpacker: Option<Unpacker>,
     decoder: FrameDecoder,
     comparison: Option<Comparison>,
     printer: Printer<W>,
@@ -176,6 +179,7 @@ impl<'a, W: Write> Inspector<'a, W> {
         }
         Self {
             unframer: Unframer::new(),
+            unpacker: None,
             decoder: FrameDecoder::new(stream, config, PoolConfig::default()),
             comparison: options.dialect.map(|dialect| Comparison::new(stream, dialect)),
             printer,
@@ -220,12 +224,28 @@ impl<'a, W: Write> Inspector<'a, W> {
             while !rest.is_empty() {
                 let step = self.unframer.step(rest)?;
                 let data_offset = self.unframer.file_offset() - step.data.len() as u64;
-                self.decode(step.data, data_offset)?;
+                if self.unframer.is_packed() {
+                    self.unpack(step.data)?;
+                } else {
+                    self.decode(step.data, data_offset)?;
+                }
                 rest = &rest[step.taken..];
             }
             // The input may be a live capture, so do not hold back frames.
             self.printer.flush().map_err(Error::Write)?;
         }
+    }
+
+    /// Decodes the contents of packs. Their frames have no position in the file.
+    fn unpack(&mut self, mut packs: &[u8]) -> Result<(), Error> {
+        let mut unpacker = self.unpacker.take().unwrap_or_default();
+        let end = self.unframer.file_offset();
+        let invalid = |why| Error::Unpack { why, end };
+        while let plain @ [_, ..] = unpacker.next(&mut packs, usize::MAX).map_err(invalid)? {
+            self.decode(plain, 0)?;
+        }
+        self.unpacker = Some(unpacker);
+        Ok(())
     }
 
     /// Decodes bytes of the stream, which are at `file_offset`, and prints the complete frames.
@@ -265,7 +285,9 @@ impl<'a, W: Write> Inspector<'a, W> {
             kind: frame.kind,
             message: Written(&frame.message),
             state: state.map(|state| State { term: state.term, index: state.index }),
-            file_offset: self.frame_file_offset.filter(|_| self.unframer.is_framed()),
+            file_offset: self
+                .frame_file_offset
+                .filter(|_| self.unframer.is_framed() && !self.unframer.is_packed()),
             exact,
             deviations: frame.deviations,
             recording: self.recording,
@@ -284,7 +306,12 @@ impl<'a, W: Write> Inspector<'a, W> {
         if !deviations.is_empty() {
             return Err(Error::Truncated { offset: self.stream_bytes });
         }
-        Ok(self.unframer.finish()?)
+        self.unframer.finish()?;
+        if self.unpacker.as_ref().is_some_and(|unpacker| !unpacker.is_between_packs()) {
+            let end = self.unframer.file_offset();
+            return Err(Error::Unpack { why: "the body ends within a pack", end });
+        }
+        Ok(())
     }
 }
 
@@ -299,6 +326,8 @@ enum Error {
     Empty(PathBuf),
     #[error(transparent)]
     Unframe(#[from] UnframeError),
+    #[error("invalid compressed stream: {why}, before byte {end} of the file")]
+    Unpack { why: &'static str, end: u64 },
     #[error("{}", decode_error(.0))]
     Decode(#[from] DecodeError),
     #[error("{0}; this is not a msgappv2 stream. If it is a message stream, add --stream message")]
@@ -351,6 +380,7 @@ impl Error {
             },
             Self::Decode(error) if error.fault() == Fault::Local => 2,
             Self::Unframe(_)
+            | Self::Unpack { .. }
             | Self::Decode(_)
             | Self::OtherStream(_)
             | Self::Truncated { .. }
@@ -378,4 +408,32 @@ fn decode_error(error: &DecodeError) -> String {
     let mib = PoolConfig::default().budget_bytes >> 20;
     let DecodeError { field, offset, .. } = error;
     format!("more than {mib} MiB of memory needed for {field} at byte {offset}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns how many frames a compressed stream has, if it is read in two pieces.
+    fn frames(packs: &[u8], cut: usize) -> Result<usize, String> {
+        let head = "HTTP/1.1 200 OK\r\nX-Raftwire-Compression: zstd\r\nTransfer-Encoding: chunked";
+        let start = format!("{head}\r\n\r\n{:x}\r\n", packs.len());
+        let file = [start.as_bytes(), packs, b"\r\n0\r\n\r\n"].concat();
+        let (first, second) = file.split_at(start.len() + cut);
+        let mut out = Vec::new();
+        let printer = Printer::new(&mut out, Format::Json, 0, false);
+        Inspector::new(None, None, &Options::default(), printer)
+            .inspect(first.chain(second), Error::Write)
+            .map_err(|error| error.to_string())?;
+        Ok(String::from_utf8(out).unwrap().lines().count())
+    }
+
+    #[test]
+    fn reads_a_compressed_stream() {
+        // The example of `docs/wire.md`.
+        let packs = b"\0\0\0\0\x01\0\x01\0\0\0\x0a\x28\xb5\x2f\xfd\0\x40\x1a\0\0\0";
+        (0..=packs.len()).for_each(|cut| assert_eq!(frames(packs, cut), Ok(4)));
+        assert!(frames(&packs[..12], 0).unwrap_err().contains("ends within a pack"));
+        assert!(frames(b"\x07\0\0\0\x01", 0).unwrap_err().contains("unknown kind"));
+    }
 }

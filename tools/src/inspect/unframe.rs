@@ -33,16 +33,22 @@ pub(super) struct Unframer {
     stage: Stage,
     file_offset: u64,
     is_framed: bool,
+    is_packed: bool,
 }
 
 impl Unframer {
     pub(super) fn new() -> Self {
-        Self { stage: Stage::Start, file_offset: 0, is_framed: false }
+        Self { stage: Stage::Start, file_offset: 0, is_framed: false, is_packed: false }
     }
 
     /// Whether the file contains HTTP framing.
     pub(super) fn is_framed(&self) -> bool {
         self.is_framed
+    }
+
+    /// Whether the response has announced compression. Its body then consists of packs.
+    pub(super) fn is_packed(&self) -> bool {
+        self.is_packed
     }
 
     fn start(&mut self, first: u8) -> Result<(), UnframeError> {
@@ -73,7 +79,8 @@ impl Unframer {
             Stage::Start => Step { taken: 0, data: &[] },
             Stage::Head(head) => {
                 let (taken, body) = parse_head(head, input, self.file_offset)?;
-                if let Some(body) = body {
+                if let Some((body, is_packed)) = body {
+                    self.is_packed = is_packed;
                     let file_offset = self.file_offset + taken as u64;
                     self.stage = Stage::Body { body, file_offset };
                 }
@@ -113,12 +120,12 @@ impl Unframer {
 
 /// Parses more bytes of a head. Returns how many of them belong to the head.
 ///
-/// Also returns the body if the head is complete.
+/// If the head is complete, this also returns the body, and whether it is compressed.
 fn parse_head(
     head: &mut Vec<u8>,
     input: &[u8],
     file_offset: u64,
-) -> Result<(usize, Option<Body>), UnframeError> {
+) -> Result<(usize, Option<(Body, bool)>), UnframeError> {
     let limits = HeadLimits::default();
     let collected = head.len();
     let start = file_offset - collected as u64;
@@ -134,9 +141,14 @@ fn parse_head(
     };
     let taken = end - collected;
     head.clear();
+    let is_packed = match response.headers.get("X-Raftwire-Compression") {
+        None => false,
+        Some(b"zstd") => true,
+        Some(_) => return Err(failed(UnframeErrorKind::Coding, 0)),
+    };
     match response.status {
         101 if response.headers.get("Upgrade") == Some(b"raftwire-duplex") => {
-            return Ok((taken, Some(Body::chunked())));
+            return Ok((taken, Some((Body::chunked(), is_packed))));
         }
         100..=199 => return Ok((taken, None)),
         200 => {}
@@ -147,7 +159,7 @@ fn parse_head(
         return Err(failed(UnframeErrorKind::Coding, 0));
     }
     let body = response.body("GET").map_err(|error| failed(error.kind.into(), error.offset))?;
-    Ok((taken, Some(body)))
+    Ok((taken, Some((body, is_packed))))
 }
 
 /// Why a file does not contain a valid stream.
