@@ -247,6 +247,7 @@ impl Ports {
             transport.socket.user_timeout = transport.socket.user_timeout.max(Some(write));
             transport.dial = self.world.dial(transport.socket);
             transport.proxies = self.world.proxies();
+            transport.compresses = service.upkeep.compresses();
             transport.snapshot_limits.bytes_per_second = service.upkeep.snapshot_rate();
             transport.snapshot_limits.message_bytes_max = V2_SNAPSHOT_BYTES_MAX;
             // A faulty leader must not fill the disk. A sound one may have a larger quota, or a file beyond its quota.

@@ -31,6 +31,11 @@ pub(super) const OWN: &[(&str, &str, &str)] = &[
         "Whether a follower answers a write after one round trip: auto if it is far from the leader, always, or off",
     ),
     (
+        "RAFTWIRE_PEER_COMPRESSION",
+        "false",
+        "Whether the member compresses what it sends to members that have this setting too. Sizes can then betray secrets, also under TLS",
+    ),
+    (
         "RAFTWIRE_SCRUB_BYTES_PER_SECOND",
         "1048576",
         "How fast the member reads its database to find damage. 0 turns that off",

@@ -19,6 +19,9 @@ const SNAPSHOT_RATE_DEFAULT: u64 = 100 << 20;
 /// The lowest rate that the transport takes.
 const SNAPSHOT_RATE_MIN: u64 = 64 << 10;
 
+/// The variable that turns compression between members on.
+const COMPRESSION: &str = "RAFTWIRE_PEER_COMPRESSION";
+
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub(crate) struct UpkeepConfig {
     /// How long steady writes may defer a commit of the database. The log has each write before that. 0 is 5s, or 10s for a trickle of small writes
@@ -55,6 +58,8 @@ pub(crate) struct UpkeepConfig {
     scrub_variable: Option<OsString>,
     #[arg(skip = std::env::var_os(SNAPSHOT_RATE))]
     snapshot_variable: Option<OsString>,
+    #[arg(skip = std::env::var_os(COMPRESSION))]
+    compression_variable: Option<OsString>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -129,6 +134,20 @@ impl UpkeepConfig {
         rate.filter(|rate| *rate == 0 || *rate >= SNAPSHOT_RATE_MIN)
     }
 
+    /// Returns whether the member compresses its traffic with other members.
+    pub(crate) fn compresses(&self) -> bool {
+        self.valid_compression().unwrap_or(false)
+    }
+
+    fn valid_compression(&self) -> Option<bool> {
+        let text = self.compression_variable.as_deref().unwrap_or_default().to_str()?;
+        match text.trim().to_ascii_lowercase().as_str() {
+            "true" | "1" => Some(true),
+            "false" | "0" | "" => Some(false),
+            _ => None,
+        }
+    }
+
     /// Returns a line for each setting that does not have the effect which it suggests.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let mut warnings = self.gates.warnings();
@@ -151,6 +170,10 @@ impl UpkeepConfig {
             warnings.push(format!(
                 "ignored {SNAPSHOT_RATE}={text}: write a number of bytes from {SNAPSHOT_RATE_MIN} up, or 0"
             ));
+        }
+        if self.valid_compression().is_none() {
+            let text = value(&self.compression_variable);
+            warnings.push(format!("ignored {COMPRESSION}={text}: write true or false"));
         }
         warnings
     }
@@ -222,6 +245,26 @@ mod tests {
             assert_eq!(
                 (config.snapshot_rate(), config.warnings().len()),
                 (rate, warnings),
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn an_invalid_value_leaves_compression_off() {
+        let cases = [
+            ("", false, 0),
+            ("True", true, 0),
+            ("1", true, 0),
+            ("0", false, 0),
+            ("zstd", false, 1),
+        ];
+        for (text, compresses, warnings) in cases {
+            let config =
+                UpkeepConfig { compression_variable: Some(text.into()), ..parse("").unwrap() };
+            assert_eq!(
+                (config.compresses(), config.warnings().len()),
+                (compresses, warnings),
                 "{text}"
             );
         }

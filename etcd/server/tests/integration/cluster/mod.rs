@@ -2,6 +2,7 @@
 
 #![cfg(unix)]
 
+mod compression;
 mod elections;
 mod membership;
 mod recovery;
