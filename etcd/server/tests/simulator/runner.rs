@@ -63,6 +63,7 @@ impl Runner {
         );
         command.env(CASE, format!("[{seed},{skipped},{worker}]"));
         command.env("RAFTWIRE_CLIENT_THREADS", if seed % 4 == 3 { "3" } else { "1" });
+        command.env("RAFTWIRE_PEER_COMPRESSION", if seed % 7 == 5 { "true" } else { "false" });
         let ended = command.output().unwrap();
         let mut output = String::from_utf8_lossy(&ended.stdout).into_owned();
         let last = output.lines().next_back().and_then(|line| line.strip_prefix(PASSED));

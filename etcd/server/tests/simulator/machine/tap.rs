@@ -3,6 +3,7 @@
 use bytes::{Buf, BytesMut};
 use raftwire::http::{Body, HeadLimits, ResponseHead, Step};
 use raftwire::raftpb::{Message, Wire};
+use raftwire::transport::Unpacker;
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -23,13 +24,15 @@ pub(super) struct Tap {
     response: BytesMut,
     /// `None` until the head of the response is complete.
     body: Option<Body>,
+    /// Set if the stream is compressed.
+    unpacker: Option<Unpacker>,
     frames: BytesMut,
 }
 
 impl Tap {
     pub(super) fn new(observer: Arc<dyn Observer>) -> Self {
         let (request, response, frames) = Default::default();
-        Self { observer, request, response, body: None, frames }
+        Self { observer, request, response, body: None, unpacker: None, frames }
     }
 
     pub(super) fn read(&mut self, bytes: &[u8]) {
@@ -56,6 +59,7 @@ impl Tap {
                 ResponseHead::parse(&self.response, &HeadLimits::default()).unwrap()
         {
             self.response.advance(length);
+            self.unpacker = head.headers.get("X-Raftwire-Compression").map(|_| Unpacker::default());
             self.body = Some(if head.status == 200 { Body::chunked() } else { Body::none() });
         }
         let Some(body) = &mut self.body else { return };
@@ -63,7 +67,15 @@ impl Tap {
             match body.step(&self.response).unwrap() {
                 Some(Step::Framing(count)) => self.response.advance(count),
                 Some(Step::Payload(count)) => {
-                    self.frames.extend_from_slice(&self.response.split_to(count))
+                    let payload = self.response.split_to(count);
+                    let Some(unpacker) = &mut self.unpacker else {
+                        self.frames.extend_from_slice(&payload);
+                        continue;
+                    };
+                    let mut packs = &payload[..];
+                    while let plain @ [_, ..] = unpacker.next(&mut packs, usize::MAX).unwrap() {
+                        self.frames.extend_from_slice(plain);
+                    }
                 }
                 Some(Step::End) | None => return,
             }
