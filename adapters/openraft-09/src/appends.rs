@@ -59,8 +59,8 @@ struct Transfer<C: RaftTypes> {
 }
 
 impl<C: RaftTypes> Appends<C> {
-    pub(crate) fn new() -> Self {
-        let (notices, straggler, alarm, pause) = Default::default();
+    pub(crate) fn new(notices: Notices<C>) -> Self {
+        let (straggler, alarm, pause) = Default::default();
         Self { transfer: None, notices, straggler, alarm, pause }
     }
 

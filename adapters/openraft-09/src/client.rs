@@ -1,6 +1,7 @@
 //! The calls that one node makes to another.
 
 use crate::appends::Appends;
+use crate::notices::Notices;
 use crate::pause;
 use crate::snapshots::{self, Chunks, Snapshots};
 use crate::types::RaftTypes;
@@ -28,8 +29,8 @@ pub struct Client<C: RaftTypes, S = Chunks> {
 }
 
 impl<C: RaftTypes, S> Client<C, S> {
-    pub(crate) fn new(target: Target<Nine<C>>) -> Self {
-        Self { target, appends: Appends::new(), snapshots: PhantomData }
+    pub(crate) fn new(target: Target<Nine<C>>, notices: Notices<C>) -> Self {
+        Self { target, appends: Appends::new(notices), snapshots: PhantomData }
     }
 }
 

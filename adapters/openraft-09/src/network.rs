@@ -2,6 +2,7 @@
 
 use crate::client::Client;
 use crate::forwarder::{Forwarder, Own};
+use crate::notices::Notices;
 use crate::server::Server;
 use crate::snapshots::{Chunks, Full, Snapshots};
 use crate::types::RaftTypes;
@@ -17,22 +18,38 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 pub struct Network<C: RaftTypes, S = Chunks> {
     link: Arc<Link<Nine<C>>>,
+    pipelines_notices: bool,
     snapshots: PhantomData<S>,
 }
 
 impl<C: RaftTypes> Network<C> {
     pub(crate) const fn new(link: Arc<Link<Nine<C>>>) -> Self {
-        Self { link, snapshots: PhantomData }
+        Self { link, pipelines_notices: false, snapshots: PhantomData }
     }
 
     /// Sends each snapshot as [one stream](Full) instead of in chunks.
     #[must_use]
     pub fn with_full_snapshots(self) -> Network<C, Full> {
-        Network { link: self.link, snapshots: PhantomData }
+        let Self { link, pipelines_notices, .. } = self;
+        Network { link, pipelines_notices, snapshots: PhantomData }
     }
 }
 
 impl<C: RaftTypes, S: Snapshots<C>> Network<C, S> {
+    /// Lets a write take one round trip instead of two when it follows another one. Call this before `Raft::new`.
+    ///
+    /// openraft tells each follower of a commit, and sends no entries until that notice is answered. With this setting, the
+    /// network answers in place of the follower. It does so only for a request without entries, and only if the follower has
+    /// accepted a request that left within the last `heartbeat_interval`.
+    ///
+    /// **The metric `millis_since_quorum_ack` may then be too low by up to one `heartbeat_interval`.** If you build a lease on
+    /// it, shorten the lease by that time. Commits and linearizable reads still need real answers. Nodes may differ in this setting.
+    #[must_use]
+    pub const fn with_pipelined_notices(mut self) -> Self {
+        self.pipelines_notices = true;
+        self
+    }
+
     /// Passes the requests of other nodes to `raft`. Until this call they get an error.
     ///
     /// From now on the host also follows the addresses in the membership of `raft`.
@@ -93,6 +110,7 @@ impl<C: RaftTypes, S: Snapshots<C>> RaftNetworkFactory<C> for Network<C, S> {
     type Network = Client<C, S>;
 
     async fn new_client(&mut self, target: C::NodeId, node: &C::Node) -> Client<C, S> {
-        Client::new(Target::new(self.link.clone(), target, node))
+        let notices = Notices::new(self.pipelines_notices);
+        Client::new(Target::new(self.link.clone(), target, node), notices)
     }
 }

@@ -1,10 +1,12 @@
-//! The notices of a commit that wait for the next append. [`Pace`] explains them.
+//! The notices of a commit whose answer openraft does not wait for.
 //!
-//! openraft makes no call while another one is open. So a notice can wait only if its call returns a success at once.
-//! A task sends it if no append follows.
+//! openraft makes no call while another one is open. So a notice can [wait for the next append](Pace) only if its call
+//! returns a success at once. A task sends it if no append follows. With `Network::with_pipelined_notices`, the call also
+//! returns at once for a notice or a heartbeat that leaves now. The next append then does not wait for that round trip.
 //!
-//! openraft takes that success as an answer of the node, for its metric `millis_since_quorum_ack`. So a notice waits
-//! only right after a real answer. A linearizable read makes a new client, which has had none.
+//! openraft takes such a success as an answer of the node, for its metric `millis_since_quorum_ack`. So the adapter returns
+//! it only soon after a real answer. It commits nothing, because it repeats the log id of that answer. It confirms no read,
+//! because a linearizable read makes a new client, which has had no answer.
 
 use crate::appends::without_entries;
 use crate::types::RaftTypes;
@@ -19,11 +21,13 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 /// A notice waits only if a call that began within this time has succeeded. It is less with a short `heartbeat_interval`.
+/// For pipelined notices it is that whole interval.
 const ANSWER_AGE_MAX: Duration = Duration::from_millis(2);
 
 /// The notices to one node.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Notices<C: RaftTypes> {
+    is_pipelined: bool,
     pace: Pace,
     accepted: Option<Accepted<C>>,
     /// The state that is shared with the sending task. It is created when the first notice has to wait.
@@ -49,7 +53,11 @@ struct Waiting {
 }
 
 impl<C: RaftTypes> Notices<C> {
-    /// Takes `request` if it is a notice that may wait. Otherwise the caller must send it.
+    pub(crate) fn new(is_pipelined: bool) -> Self {
+        Self { is_pipelined, pace: Pace::default(), accepted: None, waiting: None }
+    }
+
+    /// Takes `request` if openraft need not wait for its answer. Otherwise the caller must send it.
     pub(crate) fn take(
         &mut self,
         target: &Target<Nine<C>>,
@@ -59,12 +67,11 @@ impl<C: RaftTypes> Notices<C> {
     ) -> bool {
         if !request.entries.is_empty() {
             self.pace.append(now);
-        } else if self.delay(target, request, now, within).is_some() {
+        } else if self.send(target, request, now, within).is_some() {
             return true;
         }
-        // The request has the commit index of the notice, or a later one.
         self.accepted = None;
-        self.waiting.iter().for_each(|waiting| lock(waiting).notice = None);
+        self.discard_waiting();
         false
     }
 
@@ -75,23 +82,35 @@ impl<C: RaftTypes> Notices<C> {
         self.accepted = Some(Accepted { began, vote, last, commit });
     }
 
-    fn delay(
+    /// Sends a request without entries, now or soon. Returns `None` if the request needs a real answer.
+    fn send(
         &mut self,
         target: &Target<Nine<C>>,
         request: &AppendEntriesRequest<C>,
         now: Instant,
         within: Duration,
     ) -> Option<()> {
-        let accepted = self.accepted.as_mut().filter(|it| request.leader_commit > it.commit)?;
-        let due = self.pace.notice(now)?;
+        let accepted = self.accepted.as_mut()?;
+        let is_notice = request.leader_commit > accepted.commit;
+        let due = if is_notice { self.pace.notice(now) } else { None };
+        let age_max = match due {
+            _ if self.is_pipelined => within,
+            Some(_) => ANSWER_AGE_MAX.min(within / 16),
+            None => return None,
+        };
         if (&request.vote, &request.prev_log_id) != (&accepted.vote, &accepted.last)
-            || now - accepted.began > ANSWER_AGE_MAX.min(within / 16)
+            || now - accepted.began > age_max
         {
             return None;
         }
         let link = &target.link;
         let notice = link.codec.append(MessageType::HEARTBEAT, without_entries(request)).ok()?;
         accepted.commit.clone_from(&request.leader_commit);
+        let Some(due) = due else {
+            link.tell(target.member, notice.message);
+            self.discard_waiting();
+            return Some(());
+        };
         let shared = self.waiting.get_or_insert_default();
         let mut waiting = lock(shared);
         (waiting.notice, waiting.is_busy) = (Some((notice.message, due)), true);
@@ -99,6 +118,11 @@ impl<C: RaftTypes> Notices<C> {
             link.host.runtime.spawn(send_late(link.clone(), target.member, shared.clone()));
         }
         Some(())
+    }
+
+    /// Each later request has the commit index of the waiting notice, or a higher one.
+    fn discard_waiting(&self) {
+        self.waiting.iter().for_each(|waiting| lock(waiting).notice = None);
     }
 }
 
