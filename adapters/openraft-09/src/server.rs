@@ -1,7 +1,7 @@
 //! Passes the requests of other nodes to the raft of a group, and sends its answers.
 
 use crate::follower::Follower;
-use crate::snapshots::Snapshots;
+use crate::snapshots::{ANY_LENGTH, Received, Snapshots};
 use crate::types::RaftTypes;
 use crate::wire::{self, Nine};
 use openraft::Raft;
@@ -10,24 +10,23 @@ use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::transport::{Event, MessageHandler, SnapshotReader};
 use raftwire_openraft_core::internal::{ANSWER, Ballot, Caller, Link, Place, failure, not_valid};
-use std::io::{self, Read};
+use std::io;
 use std::marker::PhantomData;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// The handler of a group with its raft.
 pub(crate) struct Server<C: RaftTypes, S> {
     link: Arc<Link<Nine<C>>>,
     raft: Raft<C>,
     follower: Follower<C>,
-    /// The id of the last snapshot, and how many of its bytes have arrived.
-    received: Mutex<(String, u64)>,
+    received: Received,
     snapshots: PhantomData<S>,
 }
 
 impl<C: RaftTypes, S> Server<C, S> {
     pub(crate) fn new(link: Arc<Link<Nine<C>>>, raft: Raft<C>) -> Self {
         let follower = Follower::new(link.clone(), raft.clone());
-        Self { link, raft, follower, received: Mutex::default(), snapshots: PhantomData }
+        Self { link, raft, follower, received: Received::default(), snapshots: PhantomData }
     }
 
     fn vote(&self, caller: Caller, Ballot { vote, last, .. }: Ballot<Nine<C>>) {
@@ -40,10 +39,6 @@ impl<C: RaftTypes, S> Server<C, S> {
             let response = raft.vote(VoteRequest::new(vote, last)).await;
             link.answer(caller, response.map_or_else(failure, answer));
         });
-    }
-
-    fn received(&self) -> MutexGuard<'_, (String, u64)> {
-        self.received.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -70,25 +65,14 @@ impl<C: RaftTypes, S: Snapshots<C>> MessageHandler<Message> for Server<C, S> {
         request: &Message,
         reader: &mut SnapshotReader,
     ) -> io::Result<()> {
-        let Self { link, raft, .. } = self;
+        let Self { link, raft, received, .. } = self;
         let (vote, meta) = link.read_snapshot(peer, request)?;
-        let (id, offset) = (meta.id.clone(), request.index);
-        // openraft seeks to any offset, and a snapshot in memory would then grow to that size.
-        let follows = |(last, end): &(String, u64)| *last == id && offset <= *end;
-        let mut taken = None;
-        if offset == 0 || follows(&self.received()) {
-            let bytes_max = link.host.snapshot_limits.database_bytes_max;
-            if offset > bytes_max {
-                let text = format!("the snapshot exceeds database_bytes_max of {bytes_max} bytes");
-                return Err(io::Error::other(text));
-            }
-            let (head, mut counted) =
-                ((vote.clone(), wire::snapshot_meta(meta), request), reader.take(u64::MAX));
-            taken = S::receive(raft, &link.host.runtime, head, &mut counted)?;
-            *self.received() = (id, offset.saturating_add(u64::MAX - counted.limit()));
-        }
+        let head = (vote.clone(), wire::snapshot_meta(meta), request);
+        let bytes_max = link.host.snapshot_limits.database_bytes_max;
+        let taken = S::receive(raft, &link.host.runtime, head, (received, bytes_max), reader)?;
         let ballot = Ballot { flag: taken.is_some(), vote: taken.unwrap_or(vote), last: None };
-        link.answer(Caller { peer, number: request.to }, link.codec.vote_answer(ballot));
+        let answer = Message { commit: ANY_LENGTH, ..link.codec.vote_answer(ballot) };
+        link.answer(Caller { peer, number: request.to }, answer);
         Ok(())
     }
 

@@ -17,13 +17,14 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 
 impl<R: Release> Target<R> {
     /// Sends a snapshot or a chunk of one. Returns what `read` finds in the answer, which the node sends once it has
-    /// installed or refused the data. Dropping the future cancels the transfer.
+    /// installed or refused the data. Dropping the future cancels the transfer. So does an answer that `is_refusal`.
     pub async fn send_snapshot<T>(
         &self,
         mut request: Message,
         body: SnapshotBody,
         within: Duration,
         read: impl FnOnce(&Codec<R>, &Message) -> Result<T, BoxError>,
+        is_refusal: impl FnOnce(&T) -> bool,
     ) -> Result<T, Fault<R::Id>> {
         self.check()?;
         let link = &*self.link;
@@ -32,10 +33,23 @@ impl<R: Release> Target<R> {
         let sent = link.host.transport.send_snapshot_in(link.group, self.member, &request, body);
         let explain = |error| self.unreachable(link.host.transport.explain(self.member, error));
         let sent = CancelOnDrop(sent.map_err(explain)?);
-        sent.0.outcome().await.map_err(|error| self.unreachable(error))?;
-        let within = within.clamp(ANSWER_TIME_MIN, ANSWER_TIME_MAX);
-        let answer = call.answer(&mut Alarm::default(), Some(Instant::now() + within)).await;
-        self.read_answer(answer.ok_or_else(|| self.timed_out(within))?, read)
+        let confirmed =
+            || async { sent.0.outcome().await.map_err(|error| self.unreachable(error)) };
+        let (within, mut alarm) =
+            (within.clamp(ANSWER_TIME_MIN, ANSWER_TIME_MAX), Alarm::default());
+        let answer = tokio::select! {
+            biased;
+            outcome = confirmed() => {
+                outcome?;
+                call.answer(&mut alarm, Some(Instant::now() + within)).await
+            }
+            answer = call.answer(&mut alarm, None) => answer,
+        };
+        let answer = self.read_answer(answer.ok_or_else(|| self.timed_out(within))?, read)?;
+        if !is_refusal(&answer) {
+            confirmed().await?;
+        }
+        Ok(answer)
     }
 }
 

@@ -129,7 +129,8 @@ impl<C: RaftTypes, D: SnapshotData> RaftNetworkV2<C> for Client<C, D> {
             let request = target.link.codec.snapshot_request(&vote, wire::meta(snapshot.meta));
             let request = request.map_err(|error| target.unreachable(error))?;
             let body = snapshot.snapshot.into_body().map_err(|error| target.unreachable(error))?;
-            target.send_snapshot(request, body, option.soft_ttl(), Codec::read_vote_answer).await
+            let within = option.soft_ttl();
+            target.send_snapshot(request, body, within, Codec::read_vote_answer, |_| false).await
         };
         tokio::select! {
             biased;
