@@ -30,6 +30,10 @@ impl<C: RaftTypes> Own<C> {
 }
 
 impl<C: RaftTypes<Responder = OneshotResponder<C>>> Local<Nine<C>, C::R> for Own<C> {
+    fn current_leader(&self) -> Option<C::NodeId> {
+        self.raft.server_metrics().borrow().current_leader.clone()
+    }
+
     fn leader<'a>(&'a self, old: Option<&'a C::NodeId>) -> BoxFuture<'a, Option<C::NodeId>> {
         let mut metrics = self.raft.server_metrics();
         Box::pin(async move {

@@ -1,12 +1,15 @@
 //! Sends writes and reads to the leader.
 //!
-//! The leader calls itself as any other node does. So no command enters the log that cannot be encoded and decoded. Such an
+//! The leader encodes and decodes its own commands too. So no command enters the log that the followers cannot decode. Such an
 //! entry would stop the replication for good. The format may also refuse a command that would arrive changed.
-//! The limit for calls also holds on all nodes alike.
+//!
+//! A call allocates, so the leader passes its own command directly to its raft. If that is not possible, it calls itself as
+//! any other node does. So the limits and the errors are the same on all nodes.
 
 use crate::error::Error;
 use crate::format::{BoxError, Coder};
 use crate::groups::{BoxFuture, Forwarded};
+use crate::id::member;
 use crate::link::Link;
 use crate::release::Release;
 use crate::restart::Restart;
@@ -28,6 +31,8 @@ const STOPPED: &str = "the raft of this node has stopped";
 
 /// The raft of this node, whose responses are of type `T`.
 pub trait Local<R: Release, T>: Send + Sync {
+    fn current_leader(&self) -> Option<R::Id>;
+
     /// Waits for a leader other than `old`. Returns `None` if the raft has stopped.
     fn leader<'a>(&'a self, old: Option<&'a R::Id>) -> BoxFuture<'a, Option<R::Id>>;
 
@@ -84,16 +89,32 @@ impl<R: Release, T: 'static> Forwarder<R, T> {
     }
 
     pub async fn leader(&self) -> Result<R::Id, Error> {
+        if let Some(leader) = self.local.current_leader() {
+            return Ok(leader);
+        }
         let leader = timeout(self.timeout, self.local.leader(None)).await;
         let leader = leader.map_err(|_| self.timed_out("this node knows no leader"))?;
         leader.ok_or_else(|| Error::local(STOPPED))
     }
 
     pub async fn write(&self, command: R::Command) -> Result<(R::LogId, T), Error> {
-        let encoded = self.link.codec.commands.for_leader(&command)?;
+        let (start, Link { host, codec, .. }) = (Instant::now(), &*self.link);
+        if let Some(leader) = self.local.current_leader().filter(|it| self.answers_for(it))
+            && let Some(copy) = codec.commands.for_own_raft(&command, host.call_bytes_max)
+        {
+            match timeout(self.timeout, self.local.write(copy)).await {
+                Ok(Ok(written)) => return Ok(written),
+                Ok(Err(NotWritten::Refused(_))) => {}
+                Ok(Err(NotWritten::Unknown(reason))) => {
+                    return Err(Error::new(&leader, reason, true));
+                }
+                Err(_) => return Err(self.unanswered(&leader)),
+            }
+        }
+        let encoded = codec.commands.for_leader(&command)?;
         drop(command);
-        let (leader, answer) = self.ask_leader(Some(encoded), Instant::now()).await?;
-        let written = self.link.codec.read_written(answer);
+        let (leader, answer) = self.ask_leader(Some(encoded), start).await?;
+        let written = codec.read_written(answer);
         let written = written.and_then(|(id, bytes)| Ok((id, (self.responses.decode)(bytes)?)));
         written.map_err(|it| Error::new(&leader, format!("cannot decode the response: {it}"), true))
     }
@@ -109,6 +130,13 @@ impl<R: Release, T: 'static> Forwarder<R, T> {
         }
     }
 
+    /// Returns whether a call to `node` would reach this forwarder's raft. The host may have stopped, or have a new network.
+    fn answers_for(&self, node: &R::Id) -> bool {
+        let Link { host, group, calls, .. } = &*self.link;
+        member(node) == host.id
+            && host.groups.all().get(group).is_some_and(|it| Arc::ptr_eq(&it.calls, calls))
+    }
+
     /// Sends a command or a read until a leader takes it.
     async fn ask_leader(
         &self,
@@ -121,7 +149,7 @@ impl<R: Release, T: 'static> Forwarder<R, T> {
                 biased;
                 attempt = self.ask(&leader, command.clone(), self.left(start)) => attempt,
                 // An old leader may never answer. Only a read can be sent to the next one meanwhile.
-                Some(next) = self.local.leader(Some(&leader)), if command.is_none() => {
+                Some(next) = async { self.local.leader(Some(&leader)).await }, if command.is_none() => {
                     let reason = format!("node {next} has replaced it as the leader");
                     Err(Failure::Passing(Error::new(&leader, reason, false)))
                 }
@@ -158,10 +186,7 @@ impl<R: Release, T: 'static> Forwarder<R, T> {
         let call =
             host.transport.call_in(*group, member, name, command.unwrap_or_default(), within);
         let answer = call.await.map_err(|error| match error.kind {
-            Timeout(_) if is_write && error.may_have_run => {
-                let reason = format!("no answer within {:?}{}", self.timeout, self.likely_cause());
-                Failure::Final(failed(&reason, true))
-            }
+            Timeout(_) if is_write && error.may_have_run => Failure::Final(self.unanswered(leader)),
             _ if is_write && error.may_have_run => Failure::Final(failed(&error.kind, true)),
             NameTooLong | RequestTooLarge { .. } | Stopped | Unsupported => {
                 Failure::Final(failed(&error.kind, false))
@@ -179,6 +204,11 @@ impl<R: Release, T: 'static> Forwarder<R, T> {
 
     fn left(&self, start: Instant) -> Duration {
         self.timeout.saturating_sub(start.elapsed())
+    }
+
+    fn unanswered(&self, leader: &R::Id) -> Error {
+        let reason = format!("no answer within {:?}{}", self.timeout, self.likely_cause());
+        Error::new(leader, reason, true)
     }
 
     fn timed_out(&self, reason: impl Display) -> Error {

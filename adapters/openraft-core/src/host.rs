@@ -24,6 +24,7 @@ pub struct Host {
     pub transport: Transport<Message>,
     pub runtime: Handle,
     pub snapshot_limits: SnapshotLimits,
+    pub(crate) call_bytes_max: usize,
     pub(crate) fallback: Arc<Fallback>,
     pub(crate) directory: Arc<Directory>,
     pub(crate) router: Arc<GroupRouter<Message>>,
@@ -82,7 +83,7 @@ impl Host {
         if config.cleartext == Cleartext::Warn {
             config.cleartext = Cleartext::Refuse;
         }
-        let snapshot_limits = config.snapshot_limits;
+        let (snapshot_limits, call_bytes_max) = (config.snapshot_limits, config.call_bytes_max);
         let allows_both = config.cleartext == Cleartext::Allow;
         let transport = Transport::new(config)?;
         let directory = Arc::new(Directory::new(transport.clone(), id, url.is_tls(), allows_both));
@@ -114,6 +115,7 @@ impl Host {
             transport,
             runtime,
             snapshot_limits,
+            call_bytes_max,
             fallback,
             directory,
             router,

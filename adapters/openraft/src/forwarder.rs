@@ -17,6 +17,10 @@ raftwire_openraft_core::define_forwarder!(Alpha);
 pub(crate) struct Own<C: RaftTypes, S: RaftStateMachine<C>>(pub(crate) Raft<C, S>);
 
 impl<C: RaftTypes, S: RaftStateMachine<C>> Local<Alpha<C>, C::R> for Own<C, S> {
+    fn current_leader(&self) -> Option<C::NodeId> {
+        self.0.server_metrics().borrow_watched().current_leader.clone()
+    }
+
     fn leader<'a>(&'a self, old: Option<&'a C::NodeId>) -> BoxFuture<'a, Option<C::NodeId>> {
         let mut metrics = self.0.server_metrics();
         Box::pin(async move {

@@ -47,13 +47,13 @@ pub trait Format<T> {
     #[doc(hidden)]
     const WRITE: Option<Write<T>> = None;
 
-    /// Fails if the value would arrive changed. Returns the bytes for the leader, and the value in them.
+    /// Fails if the value would arrive changed. Appends the bytes for the leader, and returns the value in them.
     /// A format needs it only if that depends on the type's own code.
     #[doc(hidden)]
     const CHECK: Option<Check<T>> = None;
 }
 
-type Check<T> = fn(&T) -> Result<(Bytes, T), BoxError>;
+type Check<T> = fn(&T, &mut BytesMut) -> Result<T, BoxError>;
 type Write<T> = fn(&T, &mut BytesMut) -> Result<(), BoxError>;
 
 /// The functions of a format for one type.
@@ -77,20 +77,28 @@ impl<T> Coder<T> {
     ///
     /// The format cannot carry the command.
     pub fn checked(&self, command: &T) -> Result<T, Error> {
-        let copy = match self.check {
-            Some(check) => check(command).map(|(_, copy)| copy),
-            None => (self.encode)(command).and_then(self.decode),
-        };
-        copy.map_err(cannot_encode)
+        SPARES.encoder(*self).check(command).map(|(_, copy)| copy).map_err(cannot_encode)
     }
 
     /// Encodes a command for the leader, unless it would arrive changed.
     pub(crate) fn for_leader(&self, command: &T) -> Result<Bytes, Error> {
-        let bytes = match self.check {
-            Some(check) => check(command).map(|(bytes, _)| bytes),
-            None => (self.encode)(command),
-        };
-        bytes.map_err(cannot_encode)
+        let Some(check) = self.check else { return (self.encode)(command).map_err(cannot_encode) };
+        // The call may hold the bytes for long, so they get no spare buffer.
+        let mut bytes = BytesMut::with_capacity(128);
+        check(command, &mut bytes).map_err(cannot_encode)?;
+        Ok(bytes.freeze())
+    }
+
+    /// Does [`for_leader`](Self::for_leader) and [`at_leader`](Self::at_leader) in a spare buffer.
+    ///
+    /// Returns `None` if one of them fails, or if the command has more than `bytes_max`.
+    pub(crate) fn for_own_raft(&self, command: &T, bytes_max: usize) -> Option<T> {
+        let mut encoder = SPARES.encoder(*self);
+        let (bytes, copy) = encoder.check(command).ok().filter(|it| it.0.len() <= bytes_max)?;
+        if self.check.is_none() || encoder.encode(&copy).ok()? == bytes {
+            return Some(copy);
+        }
+        self.at_leader(bytes).ok()
     }
 
     /// Decodes a command at the leader, unless the followers would get another one.
@@ -100,7 +108,8 @@ impl<T> Coder<T> {
         let Some(check) = self.check else { return (self.decode)(bytes) };
         let command = (self.decode)(bytes.clone())?;
         // From the same bytes, the followers decode the same command.
-        if (self.encode)(&command)? == bytes { Ok(command) } else { Ok(check(&command)?.1) }
+        let is_same = (self.encode)(&command)? == bytes;
+        if is_same { Ok(command) } else { check(&command, &mut BytesMut::new()) }
     }
 }
 
@@ -186,7 +195,7 @@ pub struct Serde;
 #[cfg(feature = "serde")]
 impl<T: serde::Serialize + serde::de::DeserializeOwned> Format<T> for Serde {
     const WRITE: Option<Write<T>> = Some(|value, out| Ok(tagged::encode_to(value, out)?));
-    const CHECK: Option<Check<T>> = Some(|value| Ok(tagged::check(value)?));
+    const CHECK: Option<Check<T>> = Some(|value, out| Ok(tagged::check_to(value, out)?));
 
     fn encode(value: &T) -> Result<Bytes, BoxError> {
         Ok(tagged::encode(value)?)

@@ -89,15 +89,32 @@ impl<T> CommandEncoder<'_, T> {
     #[inline]
     pub(crate) fn encode(&mut self, command: &T) -> Result<Bytes, BoxError> {
         let Some(write) = self.coder.write else { return (self.coder.encode)(command) };
+        Ok(self.append(|buffer| write(command, buffer))?.0)
+    }
+
+    /// Returns the bytes of a command for the leader, and the value in them. Fails if the format cannot carry the command.
+    pub(crate) fn check(&mut self, command: &T) -> Result<(Bytes, T), BoxError> {
+        if let Some(check) = self.coder.check {
+            return self.append(|buffer| check(command, buffer));
+        }
+        let bytes = self.encode(command)?;
+        Ok((bytes.clone(), (self.coder.decode)(bytes)?))
+    }
+
+    #[inline]
+    fn append<U>(
+        &mut self,
+        write: impl FnOnce(&mut BytesMut) -> Result<U, BoxError>,
+    ) -> Result<(Bytes, U), BoxError> {
         let mut buffer = self.buffer.take().unwrap_or_else(|| self.first_buffer());
         if self.written > self.capacity && buffer.capacity() < self.last_length {
             // Temporary buffers double in size. Otherwise each large command would allocate its own.
             buffer = BytesMut::with_capacity(self.written);
         }
-        write(command, &mut buffer)?;
+        let result = write(&mut buffer)?;
         self.last_length = buffer.len();
         self.written += buffer.len();
-        Ok(self.buffer.insert(buffer).split().freeze())
+        Ok((self.buffer.insert(buffer).split().freeze(), result))
     }
 
     fn first_buffer(&mut self) -> BytesMut {

@@ -56,4 +56,6 @@ async fn the_leader_applies_a_checked_command_as_its_followers_do() {
     let command = nodes[0].network.check(Command::Show(Odd::Local { is_marked: true })).unwrap();
     nodes[0].raft.client_write(command).await.unwrap();
     assert_all_show(&nodes, &Odd::Local { is_marked: false }).await;
+    nodes[0].forwarder.write(Command::Show(Odd::Local { is_marked: true })).await.unwrap();
+    assert_all_show(&nodes, &Odd::Local { is_marked: false }).await;
 }

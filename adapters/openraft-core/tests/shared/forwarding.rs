@@ -1,9 +1,11 @@
 //! Writes and reads on a follower.
 
 use super::cluster::{Node, address, bind, group, host, put, settings, until};
+use super::simulated::{MS, cluster};
 use crate::adapter::{GroupId, Serde};
 use crate::store::Command;
 use crate::{Network, log};
+use raftwire_testkit::links::Links;
 use std::time::Duration;
 
 #[tokio::test]
@@ -104,4 +106,15 @@ async fn the_error_of_a_write_says_why_the_election_fails() {
         (error.contains("from node 1: ") && error.contains("port")).then_some(()).ok_or(error)
     })
     .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_on_a_leader_without_a_quorum_times_out_and_may_have_run() {
+    let links = Links::new(1000, MS);
+    let nodes = cluster(&links, 2, Serde).await;
+    links.hold(2, 1);
+    let hasty = nodes[0].forwarder.clone().with_timeout(Duration::from_millis(10));
+    let error = hasty.write(put("color", "blue")).await.unwrap_err();
+    let is_explained = error.to_string().starts_with("node 1: no answer within 10ms");
+    assert!(is_explained && error.may_have_run(), "{error}");
 }

@@ -54,8 +54,7 @@ pub(in crate::format) fn encode_to<T: Serialize + DeserializeOwned>(
         out.truncate(start);
         out.extend_from_slice(&styled);
     } else {
-        out.extend_from_slice(&[NEEDS_STYLE]);
-        out[start..].rotate_right(1);
+        mark(out, start);
     }
     Ok(())
 }
@@ -64,12 +63,16 @@ pub(in crate::format) fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -
     Ok(choose(unmarked(bytes), DEPTH_MAX)?.reading.value)
 }
 
-/// Fails if the value would arrive changed. Returns its bytes for the leader, and the value in them.
+/// Fails if the value would arrive changed. Appends its bytes for the leader, and returns the value in them.
 ///
 /// An old leader refuses these bytes if they need a style. It would send them to its followers without that style.
-pub(in crate::format) fn check<T: Serialize + DeserializeOwned>(value: &T) -> Result<(Bytes, T)> {
-    let mut bytes = write(value)?;
-    let Choice { reading, is_old, .. } = choose::<T>(&bytes, DEPTH_MAX)
+pub(in crate::format) fn check_to<T: Serialize + DeserializeOwned>(
+    value: &T,
+    out: &mut BytesMut,
+) -> Result<T> {
+    let start = out.len();
+    write_to(value, out, AS_WRITTEN, DEPTH_MAX)?;
+    let Choice { reading, is_old, .. } = choose::<T>(&out[start..], DEPTH_MAX)
         .map_err(|error| Error::custom(format_args!("its type cannot read it again: {error}")))?;
     // Two untagged variants may have the same bytes, so compare the variants too. Only a `Cow` may change its variant.
     let is_twin = reading.may_have_dropped
@@ -83,9 +86,15 @@ pub(in crate::format) fn check<T: Serialize + DeserializeOwned>(value: &T) -> Re
         ));
     }
     if !is_old {
-        bytes.insert(0, NEEDS_STYLE);
+        mark(out, start);
     }
-    Ok((bytes.into(), reading.value))
+    Ok(reading.value)
+}
+
+#[cfg(any(test, feature = "__fuzzing"))]
+pub(super) fn check<T: Serialize + DeserializeOwned>(value: &T) -> Result<(Bytes, T)> {
+    let mut bytes = BytesMut::new();
+    check_to(value, &mut bytes).map(|copy| (bytes.freeze(), copy))
 }
 
 /// Writes a value for a store. Fails if each style loses one of its doubtful values.
@@ -110,6 +119,11 @@ pub(in crate::format) fn write_checked<T: Serialize + DeserializeOwned>(
         }
     }
     Ok(bytes.into())
+}
+
+fn mark(out: &mut BytesMut, start: usize) {
+    out.extend_from_slice(&[NEEDS_STYLE]);
+    out[start..].rotate_right(1);
 }
 
 pub(super) fn unmarked(bytes: &[u8]) -> &[u8] {

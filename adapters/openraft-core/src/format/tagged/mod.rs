@@ -24,9 +24,12 @@ mod unknown;
 mod versions;
 mod write;
 
-pub(super) use choice::{check, decode, encode, encode_to, write_checked};
+#[cfg(any(test, feature = "__fuzzing"))]
+use choice::check;
+pub(super) use choice::{check_to, decode, encode, encode_to, write_checked};
 use serde::de::value::Error;
 pub(super) use unknown::read_strictly;
+#[cfg(any(test, feature = "__fuzzing"))]
 use write::write;
 pub(super) use write::write_within;
 

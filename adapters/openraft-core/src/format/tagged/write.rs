@@ -4,6 +4,7 @@ use super::*;
 use bytes::BytesMut;
 use serde::ser::{self, Serialize, Serializer};
 
+#[cfg(any(test, feature = "__fuzzing"))]
 pub(super) fn write(value: &impl Serialize) -> Result<Vec<u8>> {
     write_within(value, DEPTH_MAX)
 }
