@@ -2,9 +2,12 @@
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 
+#[cfg(target_os = "linux")]
+mod distant_snapshots;
 mod forwarding;
 mod node;
 mod notices;
+mod pipelined_notices;
 #[path = "../../../openraft-core/tests/shared/mod.rs"]
 mod shared;
 mod simulation;

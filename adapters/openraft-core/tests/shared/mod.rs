@@ -1,5 +1,6 @@
 //! The tests that both adapters pass. Each adapter includes this module, and brings `adapter`, `store` and `Types`.
 
+mod allocations;
 mod calls;
 pub(crate) mod cluster;
 mod commands;

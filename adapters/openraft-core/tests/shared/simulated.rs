@@ -13,9 +13,15 @@ use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
 
 pub(crate) const MS: Duration = Duration::from_millis(1);
+
+/// Returns links of 10 Gbit/s with this round trip. tokio's timers round the delay up to a whole millisecond.
+pub(crate) fn distant(round_trip: Duration) -> Links {
+    Links::new(10_000, round_trip / 2 - MS / 2)
+}
 
 pub(crate) fn host(links: &Links, id: u64, queue: QueueLimits) -> Host {
     let mut settings = TransportConfig::new(member_of(&id), ClusterId(7));
@@ -88,6 +94,20 @@ impl Node {
     pub(crate) async fn write(&self, key: &str, value: &str) -> u64 {
         let written = timeout(MINUTE, self.raft.client_write(put(key, value))).await;
         written.expect("a commit").unwrap().log_id.index
+    }
+
+    /// Lets each of the writers write `count` times in a row. Returns the mean time of a write.
+    pub(crate) async fn write_time(&self, writers: usize, count: u32) -> Duration {
+        let (began, mut tasks) = (Instant::now(), JoinSet::new());
+        for raft in std::iter::repeat_n(self.raft.clone(), writers) {
+            tasks.spawn(async move {
+                for _ in 0..count {
+                    raft.client_write(put("key", "value")).await.unwrap();
+                }
+            });
+        }
+        timeout(MINUTE, tasks.join_all()).await.expect("the commits");
+        began.elapsed() / count
     }
 
     /// Starts the node again, with its log and another state machine.

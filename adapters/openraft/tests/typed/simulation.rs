@@ -2,7 +2,7 @@
 
 use crate::Types;
 use crate::shared::cluster::{Node, WAIT, put};
-use crate::shared::simulated::{MS, cluster, join, start};
+use crate::shared::simulated::{MS, cluster, distant, join, start};
 use openraft::{Config, ReadPolicy, SnapshotPolicy};
 use raftwire::transport::StreamKind;
 use raftwire_openraft::{Serde, member_id};
@@ -83,6 +83,15 @@ async fn appends_succeed_if_a_round_trip_takes_nearly_a_heartbeat() {
         let begin = Instant::now();
         nodes[0].write("round", &round.to_string()).await;
         assert!(begin.elapsed() < 50 * MS, "{:?} in round {round}", begin.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_takes_one_round_trip_with_one_writer_and_with_a_thousand() {
+    let nodes = cluster(&distant(30 * MS), 3, Serde).await;
+    for (writers, count) in [(1, 50), (1000, 4)] {
+        let time = nodes[0].write_time(writers, count).await;
+        assert!((30 * MS..=33 * MS).contains(&time), "{time:?} with {writers} writers");
     }
 }
 
