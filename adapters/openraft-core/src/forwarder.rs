@@ -103,7 +103,10 @@ impl<R: Release, T: 'static> Forwarder<R, T> {
             && let Some(copy) = codec.commands.for_own_raft(&command, host.call_bytes_max)
         {
             match timeout(self.timeout, self.local.write(copy)).await {
-                Ok(Ok(written)) => return Ok(written),
+                Ok(Ok((log_id, response))) => {
+                    let response = self.responses.as_answer(&response, host.call_bytes_max);
+                    return Ok((log_id, response.map_err(|it| Error::new(&leader, it, true))?));
+                }
                 Ok(Err(NotWritten::Refused(_))) => {}
                 Ok(Err(NotWritten::Unknown(reason))) => {
                     return Err(Error::new(&leader, reason, true));

@@ -109,7 +109,10 @@ fn simulate(name: &'static str, test: impl AsyncFnOnce() + Send + 'static) {
             },
         );
     };
-    thread::Builder::new().name(name.to_owned()).spawn(run).unwrap().join().unwrap();
+    // A thread that waits for a lock of another test would count as idle.
+    raftwire_testkit::alone(|| {
+        thread::Builder::new().name(name.to_owned()).spawn(run).unwrap().join().unwrap();
+    });
 }
 
 async fn move_clock(name: &str) {

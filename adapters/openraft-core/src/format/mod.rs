@@ -101,6 +101,19 @@ impl<T> Coder<T> {
         self.at_leader(bytes).ok()
     }
 
+    /// Returns a response as the caller of another node would get it.
+    pub(crate) fn as_answer(&self, response: &T, bytes_max: usize) -> Result<T, String> {
+        let bytes = SPARES.encoder(*self).encode(response);
+        let bytes = bytes.map_err(|error| format!("cannot encode the response: {error}"))?;
+        if bytes.len() > bytes_max {
+            let (bytes, advice) = (bytes.len(), "raise TransportConfig::call_bytes_max");
+            return Err(format!(
+                "the answer has {bytes} bytes, and the limit is {bytes_max}: {advice}"
+            ));
+        }
+        (self.decode)(bytes).map_err(|error| format!("cannot decode the response: {error}"))
+    }
+
     /// Decodes a command at the leader, unless the followers would get another one.
     ///
     /// The sender may have checked nothing, or may have another version of the type.

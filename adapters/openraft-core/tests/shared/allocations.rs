@@ -11,11 +11,13 @@ use tokio::runtime::Builder;
 const WRITES: u64 = 300;
 
 #[test]
-fn the_leader_adds_one_allocation_and_those_of_a_copy_of_the_command() {
+fn the_leader_adds_one_allocation_and_those_of_a_copy_of_command_and_response() {
     alone(|| {
         // An empty string allocates nothing.
         assert_added(1, ("", ""), 1);
-        assert_added(1, ("key", &"v".repeat(1000)), 3);
+        // The response has the previous value.
+        assert_added(1, ("", &"v".repeat(1000)), 3);
+        assert_added(1, ("key", &"v".repeat(1000)), 4);
     });
 }
 
