@@ -57,8 +57,10 @@ impl<M: RaftMessage> MessageReceiver<M> {
     ) -> Result<M, ConnectionError> {
         use crate::transport::compression::{Unpacker, charge_state};
         use bytes::Buf;
-        let _charge = charge_state(self.buffer.pool())?;
-        let (mut unpacker, mut packs) = (Unpacker::default(), BytesMut::new());
+        // A head alone must take no memory.
+        let mut packs = body.next().await?.unwrap_or_default();
+        let _charge = charge_state(self.buffer.pool()).await?;
+        let mut unpacker = Unpacker::default();
         loop {
             if let Some(frame) = self.decoder.decode(&mut self.buffer)? {
                 return Ok(frame.message);

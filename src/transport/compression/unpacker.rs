@@ -5,8 +5,9 @@
 use super::{COMPRESSED, PLAIN_BYTES_MAX, PREFIX_BYTES, STATE_BYTES, STORED, WINDOW_LOG};
 use crate::buf::{Charge, Pool};
 use crate::error::{DecodeError, DecodeErrorKind};
+use crate::transport::context::MEMORY_RETRY;
 use std::fmt;
-use std::time::Duration;
+use tokio::time::{Instant, sleep};
 use zstd_safe::{DCtx, DParameter, InBuffer, OutBuffer, get_error_name};
 
 /// How many bytes one step decompresses.
@@ -138,10 +139,20 @@ impl Unpacker {
     }
 }
 
-/// Counts the memory of an unpacker against the budget of `pool`. Fails at once if the budget has no room.
-pub(crate) fn charge_state(pool: &Pool) -> Result<Charge, DecodeError> {
-    let kind = DecodeErrorKind::Budget { waited: Duration::ZERO };
-    Charge::new(pool, STATE_BYTES).ok_or_else(|| DecodeError::new(kind, "window of Zstandard", 0))
+/// Counts the memory of an unpacker against the budget of `pool`. Waits for room as long as a message would.
+pub(crate) async fn charge_state(pool: &Pool) -> Result<Charge, DecodeError> {
+    let begin = Instant::now();
+    loop {
+        let waited = begin.elapsed();
+        match Charge::new(pool, STATE_BYTES) {
+            Some(charge) => return Ok(charge),
+            None if waited < pool.config().wait_max => sleep(MEMORY_RETRY).await,
+            None => {
+                let kind = DecodeErrorKind::Budget { waited };
+                return Err(DecodeError::new(kind, "window of Zstandard", 0));
+            }
+        }
+    }
 }
 
 impl State {

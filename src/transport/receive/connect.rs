@@ -42,7 +42,7 @@ pub(super) async fn connect<M: 'static>(
     url: &PeerUrl,
     upgrade: &mut Upgrade,
 ) -> Result<Connected, ConnectionError> {
-    let opener = Opener::new(context, peer, codec, url).await?;
+    let opener = Opener::new(context, peer, codec, url, &mut upgrade.failed_probes).await?;
     let mut client = opener.dial().await?;
     // A proxy that reads the requests removes the upgrade.
     let mut may_upgrade = context.identity.wants_duplex(codec) && client.forwarder().is_none();
@@ -73,13 +73,16 @@ pub(super) async fn connect_duplex<M: 'static>(
     codec: StreamCodec,
     url: &PeerUrl,
 ) -> Result<Connected, ConnectionError> {
-    let opener = Opener::new(context, peer, codec, url).await?;
+    let opener = Opener::new(context, peer, codec, url, &mut 0).await?;
     let mut client = opener.dial().await?;
     match opener.ask_for_offer(&mut client).await? {
         Some(true) => opener.upgrade(client).await,
         _ => Err(ConnectionError::Unsupported(codec.kind())),
     }
 }
+
+/// After this many probes with a status from 500 on, the reader also tries a stream without compression.
+const FAILED_PROBES_MAX: u32 = 3;
 
 /// The steps that open a stream.
 struct Opener<'a, M> {
@@ -100,6 +103,7 @@ impl<'a, M: 'static> Opener<'a, M> {
         peer: &'a Peer,
         codec: StreamCodec,
         url: &'a PeerUrl,
+        failed_probes: &mut u32,
     ) -> Result<Self, ConnectionError> {
         let identity = &context.identity;
         let mut opener = Self { context, peer, codec, url, compresses: identity.compresses };
@@ -107,8 +111,9 @@ impl<'a, M: 'static> Opener<'a, M> {
             let mut client = opener.dial().await?;
             let head = opener.get(&mut client, &probe_request(url)).await?;
             let (text, _) = client.text(&head, context.config.timeouts.head).await;
-            // The peer is starting, and cannot tell yet.
-            if head.status >= 500 {
+            *failed_probes = if head.status >= 500 { failed_probes.saturating_add(1) } else { 0 };
+            // The peer is starting, and cannot tell yet. Or a proxy passes only streams, which then stay plain.
+            if (1..=FAILED_PROBES_MAX).contains(failed_probes) {
                 return Err(ConnectionError::status(head.status, &text));
             }
             opener.compresses = identity.compresses_with(&head.headers);

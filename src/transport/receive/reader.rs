@@ -161,7 +161,7 @@ impl<M: TransportMessage> StreamReader<M> {
             |body, early| Delivery::new(context, peer, codec, body, config.pool.clone(), early);
         #[cfg(feature = "compression")]
         let mut delivery = if stream.is_packed {
-            let unpacking = match Unpacking::new(body, &received, &config.pool) {
+            let unpacking = match Unpacking::new(body, &received, &config.pool).await {
                 Ok(unpacking) => unpacking,
                 Err(error) => return error.into(),
             };

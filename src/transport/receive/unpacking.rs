@@ -46,8 +46,8 @@ pub(super) struct Progress {
 
 impl Unpacking {
     /// `early` was read together with the head. Fails if the budget of `pool` has no room for the window.
-    pub(super) fn new(body: Body, early: &[u8], pool: &Pool) -> Result<Self, DecodeError> {
-        let _charge = charge_state(pool)?;
+    pub(super) async fn new(body: Body, early: &[u8], pool: &Pool) -> Result<Self, DecodeError> {
+        let _charge = charge_state(pool).await?;
         Ok(Self { body, unpacker: Unpacker::default(), input: early.into(), payload: 0, _charge })
     }
 

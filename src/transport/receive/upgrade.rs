@@ -28,6 +28,8 @@ const SHORT_STREAMS_MAX: u32 = 3;
 pub(super) struct Upgrade {
     /// The last upgrade got no response. So the next dial does not ask for one.
     pub(super) has_hung: bool,
+    /// How many probes for compression in a row have got a status from 500 on.
+    pub(super) failed_probes: u32,
     /// How many duplex streams in a row have ended early.
     short_streams: u32,
     /// The last wait before an attempt.

@@ -162,6 +162,23 @@ async fn etcd_gets_the_same_bytes_as_without_the_setting() {
     assert_eq!(seen[0], seen[1]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_proxy_that_fails_each_probe_gets_a_plain_stream() {
+    let (sockets, far): (Vec<_>, Vec<_>) = (0..12).map(|_| tokio::io::duplex(9999)).unzip();
+    let sockets = sockets.into_iter().map(|it| Box::new(it) as BoxSocket).collect();
+    let config = config_with(1, |it| (it.compresses, it.timeouts.probe) = (true, ms(0)));
+    let member = Member::on_sockets(config, sockets);
+    member.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+    for mut socket in far.into_iter().rev() {
+        let request = read_head(&mut socket).await;
+        if !request.starts_with("GET /raft/probing ") {
+            return assert!(!request.contains(HEADER), "{request}");
+        }
+        socket.write_all(response("502 Bad Gateway", "", "").as_bytes()).await.unwrap();
+    }
+    panic!("the member sends only probes");
+}
+
 /// Returns a member whose peer answers each request with a compressed stream that has this body.
 fn reading(body: &[u8], budget_bytes: usize) -> Member {
     let head = STREAM_HEAD.replacen("\r\n", &format!("{HEADER}X-Raftwire-Dialect: groups\r\n"), 1);
