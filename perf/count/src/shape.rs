@@ -78,7 +78,7 @@ impl FromStr for Shape {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let form = || "expected ENTRIESxBYTES, such as 64x1KiB or 1x64".to_owned();
+        let form = || "expected ENTRIESxBYTES in B, KiB or MiB, such as 64x1KiB".to_owned();
         let (entries, size) = text.trim().split_once(['x', 'X']).ok_or_else(form)?;
         let digits = size.find(|c: char| !c.is_ascii_digit()).unwrap_or(size.len());
         let (number, unit) = size.split_at(digits);
@@ -122,7 +122,7 @@ mod tests {
             ("", "expected"),
             ("64", "expected"),
             ("x1", "expected"),
-            ("1x1KB", "expected"),
+            ("1x1KB", "B, KiB or MiB"),
             ("1x-1", "expected"),
             ("1x1x1", "expected"),
             ("0x64", "number of entries"),

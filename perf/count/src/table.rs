@@ -125,7 +125,8 @@ impl Table {
     /// assert!(error.to_string().contains("#[global_allocator]"));
     /// ```
     pub fn print(self) -> io::Result<()> {
-        io::stdout().write_all(self.measure()?.as_bytes())
+        let printed = io::stdout().write_all(self.measure()?.as_bytes());
+        printed.or_else(|it| if it.kind() == ErrorKind::BrokenPipe { Ok(()) } else { Err(it) })
     }
 
     /// Like [`print`](Self::print), but returns the text.

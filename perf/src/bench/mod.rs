@@ -168,10 +168,10 @@ fn measure(args: &Args) -> Result<ExitCode, BenchError> {
     let printed = if args.json {
         serde_json::to_writer(&mut out, &report).map_err(Into::into).and_then(|()| writeln!(out))
     } else {
-        let view = match args.part {
+        let view = match report.parts[..] {
             _ if args.verbose => View::Everything,
-            Some(_) => View::Tables,
-            None => View::Answers,
+            [_] => View::Tables,
+            _ => View::Answers,
         };
         out.write_all(report.text(view, change.as_ref()).as_bytes()).and_then(|()| {
             match &args.out {
@@ -182,7 +182,9 @@ fn measure(args: &Args) -> Result<ExitCode, BenchError> {
             }
         })
     };
-    printed.map_err(|source| BenchError::io("standard output", source))?;
+    if let Some(source) = printed.err().filter(|error| error.kind() != ErrorKind::BrokenPipe) {
+        return Err(BenchError::io("standard output", source));
+    }
     if change.as_ref().is_some_and(|change| change.compared == 0) {
         eprintln!("raftwire bench: the old report has none of these rows; repeat its options");
         return Ok(ExitCode::FAILURE);

@@ -256,6 +256,14 @@ fn shows_an_old_report_with_its_losses() {
 }
 
 #[test]
+fn shows_the_tables_of_a_single_part_and_minds_no_closed_pipe() {
+    let from = ["bench", "--from", "reports/2026-12-30-embed.json"];
+    assert!(stdout(&run(from, b"")).contains("RATIOS"));
+    let closed = std::io::pipe().unwrap().1;
+    assert!(command().args(from).stdout(closed).status().unwrap().success());
+}
+
+#[test]
 fn measures_what_kubernetes_does() {
     let options = ["--operation", "kubernetes,list", "--objects", "600", "--duration", "100ms"];
     let report = measure_on_disk("client", &options);
