@@ -150,7 +150,8 @@ def embed($reports):
     "", losses($reports);
 
 [. + {file: input_filename}, (inputs | .file = input_filename)] as $reports
-| if all(.rows[]; .part == "embed") then embed($reports)
+| if any($reports[].rows[]; .distance) then error("a report has a round trip or a bandwidth: these tables are for loopback")
+elif all(.rows[]; .part == "embed") then embed($reports)
 else with_further_reports($reports)
 | if any(.rows[]; .contender | startswith("etcd")) | not then
     error("the report has no etcd: run bench with --against etcd")

@@ -59,6 +59,8 @@ pub enum Kind {
 pub struct Start {
     pub id: u64,
     pub kind: Kind,
+    /// The URL that the other nodes must dial, if a relay is in front of this node.
+    pub advertised: Option<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -71,10 +71,12 @@ fn answer(request: Request, driver: &Driver, nodes: &mut Nodes) -> Outcome<Value
     let node = |id| nodes.get(&id).cloned().ok_or("the node is not started");
     Ok(match request {
         Request::Built => json!(built()),
-        Request::Start(Start { id, kind }) => {
+        Request::Start(Start { id, kind, advertised }) => {
             let (listener, ledger) = (TcpListener::bind("127.0.0.1:0")?, Ledger::new(id));
             let url = format!("http://{}", listener.local_addr()?);
-            nodes.insert(id, (run_on(driver, start(id, kind, listener, ledger.clone()))?, ledger));
+            let advertised = advertised.unwrap_or_else(|| url.clone());
+            let node = run_on(driver, start(id, kind, listener, advertised, ledger.clone()))?;
+            nodes.insert(id, (node, ledger));
             json!(Url { url })
         }
         Request::Connect(Connect { id, urls }) => {
@@ -128,13 +130,19 @@ fn built() -> Built {
     }
 }
 
-async fn start(id: u64, kind: Kind, port: TcpListener, ledger: Ledger) -> Outcome<Arc<dyn Node>> {
+async fn start(
+    id: u64,
+    kind: Kind,
+    port: TcpListener,
+    url: String,
+    ledger: Ledger,
+) -> Outcome<Arc<dyn Node>> {
     Ok(match kind {
         Kind::Openraft(network, bytes) => {
-            Arc::new(openraft::start(id, network, bytes, port, ledger).await?)
+            Arc::new(openraft::start(id, network, bytes, port, &url, ledger).await?)
         }
         Kind::Openraft09(network, bytes) => {
-            Arc::new(openraft_09::start(id, network, bytes, port, ledger).await?)
+            Arc::new(openraft_09::start(id, network, bytes, port, &url, ledger).await?)
         }
         Kind::RaftRs(network) => Arc::new(raft_rs::start(id, network, port, ledger)?),
         Kind::Groups(count) => Arc::new(groups::start(id, count, port)?),

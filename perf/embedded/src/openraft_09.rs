@@ -55,13 +55,14 @@ pub(super) async fn start(
     network: Network,
     value_bytes: u32,
     listener: TcpListener,
+    url: &str,
     ledger: Ledger,
 ) -> Outcome<Openraft> {
     let kept = kept_entries(value_bytes);
     let (config, log) = (config(id, kept), MemoryLog::new());
     let machine = Machine(Default::default(), ledger);
     if let Network::Raftwire = network {
-        let host = Host::start(host_settings(member_of(&id), &listener)?, listener)?;
+        let host = Host::start(host_settings(member_of(&id), url)?, listener)?;
         let network = host.network_with(GroupId(0), Serde::STRICT);
         let raft = Raft::new(id, config, network.clone(), log, machine).await?;
         network.serve(&raft);

@@ -1,6 +1,5 @@
 //! What the nodes of both releases of openraft share. Their types differ, but have the same names and methods.
 
-use std::net::TcpListener;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -15,9 +14,9 @@ pub(super) const ELECTION_MS: Range<u64> = 20_000..21_000;
 /// How often the leader removes entries from its log under load.
 pub(super) const PURGE_PAUSE: Duration = Duration::from_millis(20);
 
-pub(super) fn host_settings(id: MemberId, listener: &TcpListener) -> Outcome<TransportConfig> {
+pub(super) fn host_settings(id: MemberId, url: &str) -> Outcome<TransportConfig> {
     let mut settings = TransportConfig::new(id, ClusterId(1));
-    settings.urls = vec![format!("http://{}", listener.local_addr()?).parse()?];
+    settings.urls = vec![url.parse()?];
     Ok(settings)
 }
 

@@ -23,7 +23,8 @@ fn a_skipped_value_shows_with_each_library() {
             assert!(answer["error"].is_null(), "{request}: {answer}");
             answer
         };
-        let urls = [1, 2, 3].map(|id| ask("start", json!(Start { id, kind }))["url"].to_string());
+        let start = |id| json!(Start { id, kind, advertised: None });
+        let urls = [1, 2, 3].map(|id| ask("start", start(id))["url"].to_string());
         for id in [3, 2, 1] {
             ask("connect", json!(Connect { id, urls: urls.to_vec() }));
         }

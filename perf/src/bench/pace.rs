@@ -75,11 +75,11 @@ fn due(number: u64, rate: u64) -> Duration {
 
 /// A precise timer. Those of tokio have a resolution of 1 ms, which is longer than a commit.
 #[derive(Debug)]
-struct Alarm(AsyncFd<OwnedFd>);
+pub(super) struct Alarm(AsyncFd<OwnedFd>);
 
 impl Alarm {
     /// Creates a timer on the current runtime.
-    fn new() -> io::Result<Self> {
+    pub(super) fn new() -> io::Result<Self> {
         let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
         let timer = timerfd_create(TimerfdClockId::Monotonic, flags)?;
         // SAFETY: an `OwnedFd` stays the same open file, and nothing takes it out of the `AsyncFd`.
@@ -87,7 +87,7 @@ impl Alarm {
         Ok(Self(registered.map_err(io::Error::from)?))
     }
 
-    async fn sleep(&self, time: Duration) -> io::Result<()> {
+    pub(super) async fn sleep(&self, time: Duration) -> io::Result<()> {
         if time.is_zero() {
             return Ok(());
         }

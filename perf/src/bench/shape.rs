@@ -6,6 +6,11 @@ pub(crate) use raftwire_count::shape::{CODEC_GRID, FIRST_INDEX, STREAM_GRID, Sha
 pub(crate) const USUAL_MEMBERS: u32 = 3;
 pub(crate) const USUAL_VALUE_BYTES: u32 = 256;
 
+/// Reads the option `--members`.
+pub(crate) fn members(text: &str) -> Result<u32, &'static str> {
+    text.parse().ok().filter(|count| [3, 5, 7].contains(count)).ok_or("expected 3, 5 or 7")
+}
+
 /// Names the load of a cluster: `16 proposers`, `16 clients of 64KiB`, `256 proposers, 5 members,
 /// 200/s`.
 pub(crate) fn load_name(

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 
+use super::distance::Traffic;
 use super::error::BenchError;
 use super::process::Consumed;
 use super::report::row::{
@@ -97,7 +98,7 @@ impl Settings {
 }
 
 /// Reads a duration such as `250ms` or `1.5s`.
-fn time(text: &str) -> Result<Duration, &'static str> {
+pub(super) fn time(text: &str) -> Result<Duration, &'static str> {
     let (number, seconds) = match text.strip_suffix("ms") {
         Some(number) => (number, 1e-3),
         None => (text.strip_suffix('s').unwrap_or_default(), 1.0),
@@ -141,6 +142,7 @@ pub(crate) struct Trial {
     pub(crate) peak_bytes: Vec<u64>,
     /// For one operation: of the leader, and the mean of the followers. Only members write a log.
     pub(crate) fsyncs: Option<[f64; 2]>,
+    pub(crate) traffic: Traffic,
 }
 
 /// A percentile is shown only if this many operations took longer.
@@ -231,6 +233,7 @@ mod tests {
             followers: Consumed { cpu_us: 1.0, ..Consumed::default() },
             peak_bytes: vec![10, 20, 5],
             fsyncs: Some([1.0, 0.5]),
+            traffic: Traffic::default(),
         };
         let mut row = Row::new(Part::Commit, "commit", "1 proposer", "disk", "raftwire");
         summarize(&mut row, &[trial(3000, 1.0), trial(9000, 0.0)]);

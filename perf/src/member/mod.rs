@@ -11,6 +11,7 @@ pub(crate) mod wait;
 use std::cell::{Cell, RefCell};
 use std::fs::File;
 use std::io;
+use std::net::SocketAddr;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
@@ -58,10 +59,27 @@ impl Member {
         scheme: &str,
         more: &[String],
     ) -> io::Result<Vec<Self>> {
-        let addresses = Addresses::find(count)?;
+        Self::founders_behind(Ok, count, folder, scheme, more)
+    }
+
+    /// Like [`founders`](Self::founders), but peers dial the address that `relay` returns for a member's own.
+    pub(crate) fn founders_behind(
+        relay: impl Fn(SocketAddr) -> io::Result<SocketAddr>,
+        count: u64,
+        folder: &Path,
+        scheme: &str,
+        more: &[String],
+    ) -> io::Result<Vec<Self>> {
+        let own = Addresses::find(count)?;
+        let addresses = own.iter().map(|at| Ok(Addresses { peer: relay(at.peer)?, ..*at }));
+        let addresses = addresses.collect::<io::Result<Vec<_>>>()?;
         // The token makes the ids unique, so that no other member can be mistaken for one of these.
         let token = format!("measured-{:x}", fastrand::u64(..));
-        let flags = founder_flags(&addresses, [scheme; 2], &token, Self::data_dir);
+        let mut flags = founder_flags(&addresses, [scheme; 2], &token, Self::data_dir);
+        for (flags, own) in flags.iter_mut().zip(own) {
+            flags.retain(|flag| !flag.starts_with("--listen-peer-urls="));
+            flags.push(format!("--listen-peer-urls={scheme}://{}", own.peer));
+        }
         let founder = |((number, at), flags): ((u64, Addresses), Vec<String>)| {
             let url: PeerUrl =
                 format!("{scheme}://{}", at.peer).parse().map_err(io::Error::other)?;

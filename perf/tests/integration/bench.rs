@@ -234,6 +234,73 @@ fn measures_a_cluster_through_its_api() {
     assert_eq!((text(row, "input"), &row["samples"]), ("256 clients, 200/s", &120.into()));
 }
 
+/// Checks a report with `--round-trip=20ms`. Returns its rows with a latency.
+fn far_rows(report: &Value) -> Vec<&Value> {
+    assert!(list(report, "verdicts").is_empty(), "the goals are for loopback");
+    for row in list(report, "rows") {
+        assert!(text(row, "input").contains(", 20ms round trip"), "{row}");
+        assert_eq!(row["distance"]["round_trip_us"], 20_000, "{row}");
+    }
+    list(report, "rows").iter().filter(|row| metric(row, "round_trips").is_some()).collect()
+}
+
+#[test]
+fn clients_wait_for_a_round_trip_at_the_leader_and_at_a_follower() {
+    let options = ["--round-trip=20ms", "--members=5", "--clients=2", "--duration=60ms"];
+    let report = measure_on_disk("client", &options);
+    let rows = far_rows(&report);
+    let loads = ["put", "range", "lease keep-alive"].map(|operation| {
+        let input = |at| format!("{operation} 2 clients, 5 members, at {at}, 20ms round trip");
+        ["the leader", "a follower"].map(input)
+    });
+    let found = rows.iter().map(|row| format!("{} {}", text(row, "operation"), text(row, "input")));
+    assert_eq!(found.collect::<Vec<_>>(), loads.concat());
+    for row in rows {
+        // A leader renews at once while its last confirmation is recent. The histogram rounds by 0.1 %.
+        let is_local =
+            row["operation"] == "lease keep-alive" && text(row, "input").contains("leader");
+        assert!(is_local || expect(row, "round_trips") > 0.99, "{row}");
+        // At least the two followers of the quorum have each value.
+        let per_byte = metric(row, "relayed_per_byte");
+        assert_eq!(
+            per_byte.map(|it| it > 2.0),
+            (row["operation"] == "put").then_some(true),
+            "{row}"
+        );
+    }
+}
+
+#[test]
+fn commits_wait_for_the_round_trip_and_the_bandwidth() {
+    let load = ["--proposers=1", "--value-bytes=25000", "--duration=100ms"];
+    let report = measure_on_disk(
+        "commit",
+        &[&load[..], &["--round-trip=20ms", "--bandwidth=10Mbit"]].concat(),
+    );
+    let rows = far_rows(&report);
+    assert_eq!(rows.len(), 2, "raftwire, and raftwire with a trace");
+    for row in rows {
+        // A value occupies the link for 20 ms.
+        assert!(
+            expect(row, "round_trips") > 1.99 && expect(row, "relayed_per_byte") > 2.0,
+            "{row}"
+        );
+    }
+}
+
+#[test]
+fn no_network_of_a_library_avoids_the_round_trip() {
+    let report =
+        measure("embed", &["--round-trip=20ms", "--proposers=1", "--groups=2", "--duration=60ms"]);
+    let rows = far_rows(&report);
+    assert_eq!(rows.len(), 14, "all contenders except bare raft");
+    for row in rows {
+        assert!(expect(row, "round_trips") >= 1.0, "{row}");
+        let followers = if row["operation"] == "send in groups" { 1.0 } else { 2.0 };
+        assert!(expect(row, "relayed_per_byte") >= followers, "{row}");
+    }
+}
+
 #[test]
 fn the_last_release_is_measured_and_is_no_rival() {
     // This build stands in for the release.
@@ -354,12 +421,14 @@ fn refuses_a_folder_on_the_wrong_medium() {
 }
 
 /// Options, and the parts that have them.
-const OPTIONS: [(&str, &[&str]); 11] = [
+const OPTIONS: [(&str, &[&str]); 13] = [
     ("--tls", &["stream"]),
     ("--shape", &["codec", "stream"]),
     ("--captures", &["codec"]),
     ("--proposers", &["commit"]),
-    ("--members", &["commit"]),
+    ("--members", &["commit", "client"]),
+    ("--round-trip", &["commit", "client"]),
+    ("--bandwidth", &["commit", "client"]),
     ("--operation", &["client"]),
     ("--clients", &["client"]),
     ("--disk", &["commit", "client", "database"]),

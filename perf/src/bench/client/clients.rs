@@ -87,7 +87,7 @@ enum Client {
 }
 
 impl Clients {
-    /// Spreads the clients over all members, beginning with the first member.
+    /// Spreads the clients over these members, beginning with the first.
     pub(super) async fn connect(
         load: &Load,
         members: &[Target],

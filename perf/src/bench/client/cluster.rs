@@ -1,4 +1,4 @@
-//! A cluster of three members, each a process that serves clients.
+//! A cluster whose members are each a process that serves clients.
 
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -14,19 +14,23 @@ use super::figures::Measured;
 use super::go_clients::GoClients;
 use super::options::{Load, Operation};
 use super::security;
+use crate::bench::distance::Traffic;
 use crate::bench::error::{BenchError, Fault};
 use crate::bench::objects::Objects;
 use crate::bench::process::Contender;
+use crate::bench::relay::Relays;
 use crate::bench::scratch::Scratch;
-use crate::bench::shape::USUAL_MEMBERS;
 use crate::grpc::{Channel, Target};
 use crate::member::Member;
 use crate::member::process::Process;
 use crate::member::usage::{MemoryWatch, Usage};
-use crate::member::wait::{agreed, patiently, while_alive};
+use crate::member::wait::{agreed, leadership, patiently, while_alive};
 
 /// Beyond the time of the run itself.
 const TRIAL_TIME_MAX: Duration = Duration::from_secs(120);
+
+/// How often a trial is made while the leader keeps changing.
+const ATTEMPTS_MAX: u32 = 3;
 
 /// The warm-up takes a fifth of the time.
 const WARM_UP_PART: u32 = 5;
@@ -51,6 +55,7 @@ pub(super) struct Cluster {
     load: Load,
     /// Once the authentication is on, their targets have the token of root.
     members: Vec<Member>,
+    relays: Option<Relays>,
     certificate: Option<PathBuf>,
     /// The program with etcd's Go client, if the load uses it.
     go_client: Option<Contender>,
@@ -75,6 +80,8 @@ impl Cluster {
             name: contender.about.contender.clone(),
             load: *load,
             members: Vec::new(),
+            relays: Relays::start(load.distance)
+                .map_err(|source| BenchError::io("the relays", source))?,
             certificate: None,
             go_client: go_client.filter(|_| load.is_go).cloned(),
             objects: Rc::new(Objects::new(load.objects as usize, seed)),
@@ -97,7 +104,15 @@ impl Cluster {
             (scheme, flags, tls, self.certificate) =
                 ("https", more, Some(for_clients), Some(certificate));
         }
-        self.members = Member::founders(USUAL_MEMBERS.into(), self.folder(), scheme, &flags)?;
+        self.bypass_relays(true);
+        let relay = |own| self.relays.as_ref().map_or(Ok(own), |relays| relays.in_front_of(own));
+        self.members = Member::founders_behind(
+            relay,
+            self.load.members.into(),
+            self.folder(),
+            scheme,
+            &flags,
+        )?;
         for member in &mut self.members {
             member.target.tls.clone_from(&tls);
             member.start(&contender.as_member())?;
@@ -111,7 +126,9 @@ impl Cluster {
     /// stores more versions, so the peaks of trials do not compare the same work.
     pub(super) async fn prepare(&mut self, length: Duration, seed: u64) -> Result<u64, BenchError> {
         // A slow contender may need several times the length of a trial for these operations.
-        let (count, expected) = (self.load.same_work(length), 4 * length);
+        let expected = 4 * length;
+        // Rows with a distance do not have this figure.
+        let count = if self.relays.is_some() { 1 } else { self.load.same_work(length) };
         let prepare = async {
             let members = self.leader_first().await?;
             if self.load.has_users {
@@ -138,11 +155,19 @@ impl Cluster {
         length: Duration,
         seed: u64,
     ) -> Result<Measured, BenchError> {
-        in_time(length, self.try_trial(length, seed)).await.map_err(|fault| self.failed(fault))
+        for _ in 0..ATTEMPTS_MAX {
+            let measured = in_time(length, self.try_trial(length, seed)).await;
+            if let Some(measured) = measured.map_err(|fault| self.failed(fault))? {
+                return Ok(measured);
+            }
+        }
+        Err(self.failed(format!("the leader changed in {ATTEMPTS_MAX} trials in a row").into()))
     }
 
-    async fn try_trial(&mut self, length: Duration, seed: u64) -> Result<Measured, Fault> {
+    /// Returns nothing if the clients have a place, and another member has become the leader.
+    async fn try_trial(&mut self, length: Duration, seed: u64) -> Result<Option<Measured>, Fault> {
         let (members, mut clients) = self.connect(seed).await?;
+        self.bypass_relays(false);
         clients.run(Length::WarmUp(length / WARM_UP_PART)).await?;
 
         let processes = self.processes();
@@ -150,7 +175,13 @@ impl Cluster {
         let revision = revision(&members).await?;
         let before = usage()?;
         let memory = MemoryWatch::start(processes.clone());
+        let relayed = self.relayed_bytes();
         let run = clients.run(Length::Trial(length)).await?;
+        let traffic = Traffic {
+            relayed_bytes: self.relayed_bytes() - relayed,
+            value_bytes: run.puts * u64::from(self.load.value_bytes),
+        };
+        self.bypass_relays(true);
         // Followers may still be behind.
         let revision_after = self::revision(&members).await?;
         let after = usage()?;
@@ -166,7 +197,16 @@ impl Cluster {
         self.compare(&members, revision_after).await?;
 
         let used = before.iter().zip(&after).map(|(before, after)| after.since(before));
-        Ok(Measured::new(&run, used.collect(), peak_bytes))
+        let is_in_place = self.relays.is_none() || leadership(&self.members).await?.leader == 0;
+        Ok(is_in_place.then(|| Measured::new(&run, used.collect(), peak_bytes, traffic)))
+    }
+
+    fn bypass_relays(&self, is_bypassed: bool) {
+        self.relays.iter().for_each(|relays| relays.bypass(is_bypassed));
+    }
+
+    fn relayed_bytes(&self) -> u64 {
+        self.relays.as_ref().map_or(0, Relays::bytes)
     }
 
     /// Returns a connection to each member as the user root, and the clients of the load.
@@ -180,11 +220,12 @@ impl Cluster {
         }
         let members = self.leader_first().await?;
         let targets = self.targets(token.as_ref());
+        let targets = self.load.used(&targets);
         let (load, certificate) = (&self.load, self.certificate.as_deref());
         let clients = match &self.go_client {
-            Some(go) => AnyClients::Go(GoClients::connect(go, load, &targets, certificate, seed)?),
+            Some(go) => AnyClients::Go(GoClients::connect(go, load, targets, certificate, seed)?),
             None => {
-                AnyClients::Own(Clients::connect(load, &targets, &self.objects, seed).await?.into())
+                AnyClients::Own(Clients::connect(load, targets, &self.objects, seed).await?.into())
             }
         };
         Ok((members, clients))

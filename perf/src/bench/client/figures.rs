@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::clients::Tally;
 use super::options::{Load, Operation};
+use crate::bench::distance::Traffic;
 use crate::bench::medium::DISK;
 use crate::bench::process::Consumed;
 use crate::bench::report::row::{
@@ -25,7 +26,12 @@ pub(super) struct Measured {
 }
 
 impl Measured {
-    pub(super) fn new(run: &Tally, used: Vec<Used>, peak_bytes: Vec<u64>) -> Self {
+    pub(super) fn new(
+        run: &Tally,
+        used: Vec<Used>,
+        peak_bytes: Vec<u64>,
+        traffic: Traffic,
+    ) -> Self {
         let latencies = &run.latencies;
         let operations = latencies.len();
         let consumed = |used: &[Used]| Consumed {
@@ -43,6 +49,7 @@ impl Measured {
             followers: consumed(&used[1..]),
             peak_bytes,
             fsyncs: None,
+            traffic,
         };
         Self { trial, used }
     }
@@ -60,7 +67,8 @@ pub(super) fn rows(
     let trials: Vec<Trial> = measured.iter().map(|it| it.trial.clone()).collect();
     summarize(&mut row, &trials);
     set_percentiles(&mut row, &trials, FEW_SAMPLES_BEYOND_MIN);
-    row.set(&SAME_WORK_MEMORY, [same_work_bytes as f64]);
+    load.distance.set_figures(&mut row, &trials, |trial| trial.latencies_us[0]);
+    row.set(&SAME_WORK_MEMORY, load.distance.is_loopback().then_some(same_work_bytes as f64));
     // Not the median: a member may write in one trial what an earlier one has put into its database.
     let samples = row.samples as f64;
     let mean = |of: fn(&Used) -> u64| {

@@ -20,7 +20,6 @@ use super::progress::Progress;
 use super::report::row::{Part, Row};
 use super::report::{PartRun, Report};
 use super::room::{self, Clusters};
-use super::shape::USUAL_MEMBERS;
 use super::trial::{Plan, Settings, run_trials};
 use super::{etcd, scratch, server};
 use cluster::Cluster;
@@ -50,7 +49,7 @@ pub(super) fn measure(
     };
     let mut loads = options.loads(depth)?;
     report.notes.extend(options.unused(&loads));
-    let places = options.folders.places(USUAL_MEMBERS, &mut report.notes)?;
+    let places = options.folders.places(options.member_count(), &mut report.notes)?;
     scratch::remove_on_signals()?;
     let all = Programs {
         members: server::contenders(settings, &mut report.notes)?,
@@ -59,9 +58,11 @@ pub(super) fn measure(
     if all.go_client.is_some() {
         loads = loads.iter().flat_map(|load| [Some(*load), load.in_go()]).flatten().collect();
     }
-    let usual = if depth == Depth::Quick { QUICK } else { AGAINST };
-    let plan = settings.plan(usual, FULL);
-    let long_plan = settings.plan((usual.0, 2 * usual.1), (FULL.0, 2 * FULL.1));
+    let distance = options.distance;
+    let usual = distance.stretch(if depth == Depth::Quick { QUICK } else { AGAINST });
+    let full = distance.stretch(FULL);
+    let plan = settings.plan(usual, full);
+    let long_plan = settings.plan((usual.0, 2 * usual.1), (full.0, 2 * full.1));
 
     let runs = scratch::runs(&places, &loads, |load| load.runs_on_tmpfs(depth));
     let runtime = server::runtime()?;
@@ -70,7 +71,7 @@ pub(super) fn measure(
         progress.show(format!("{} {}, {medium}", load.operation.name(), load.name()));
         let plan = if load.is_slow() { &long_plan } else { &plan };
         let rows = compete(load, medium, folder, &all, plan, &runtime, &mut report.notes)?;
-        report.rows.extend(rows);
+        report.rows.extend(rows.into_iter().map(|row| distance.mark(row)));
         progress.input_done();
     }
     let contenders = all.members.into_iter().map(|it| it.about).collect();
@@ -90,7 +91,7 @@ fn compete(
     notes: &mut Vec<String>,
 ) -> Result<Vec<Row>, BenchError> {
     let (contenders, go_client) = (&programs.members, programs.go_client.as_ref());
-    let members = u64::from(USUAL_MEMBERS);
+    let members = u64::from(load.members);
     room::expect_room(folder, members, load.value_bytes as usize)?;
     // The file holds each object, and a newer version of it.
     let objects_bytes = 4 * u64::from(load.objects) * u64::from(load.value_bytes);

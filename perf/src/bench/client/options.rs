@@ -6,20 +6,25 @@ use clap::ValueEnum;
 
 use super::clients::COUNT_BYTES;
 use super::kubernetes::PAGE_OBJECTS;
+use crate::bench::distance::Distance;
 use crate::bench::error::BenchError;
 use crate::bench::objects::OBJECT_BYTES;
 use crate::bench::report::row::{
     GO_CLIENT, KEEP_ALIVE, KUBERNETES, LIST, MIXED, PUT, RANGE, WATCH,
 };
 use crate::bench::scratch::Folders;
-use crate::bench::shape::{USUAL_MEMBERS, USUAL_VALUE_BYTES, load_name};
+use crate::bench::shape::{USUAL_MEMBERS, USUAL_VALUE_BYTES, load_name, members};
 
 #[derive(Debug, Default, clap::Args)]
 #[command(next_help_heading = "Options of client")]
 pub(crate) struct Options {
-    /// What clients do [default: everything]
+    /// What clients do [default: everything; with a round trip or a bandwidth put,range,keep-alive]
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', value_enum)]
     operation: Vec<Operation>,
+
+    /// The number of members, a process each [default: 3]
+    #[arg(long, value_name = "3|5|7", value_parser = members)]
+    members: Option<u32>,
 
     /// The length of the values [default: 256, and one row with 64 KiB; with --full or --against
     /// another one with 1 MiB. Kubernetes and list always have 4 KiB]
@@ -32,7 +37,8 @@ pub(crate) struct Options {
 
     /// How many clients there are, a row each [default: 1,16,64,256 for put, 1,64 for range, 1000
     /// for watch, 4 for list, and 64 for others; with --full or --against also 2048 for put; with
-    /// --rate 256, except for watch, list and kubernetes]
+    /// --rate 256, except for watch, list and kubernetes; with a round trip or a bandwidth 1,64 for put,
+    /// and 1 for range and keep-alive]
     #[arg(
         long,
         value_name = "N,...",
@@ -58,6 +64,9 @@ pub(crate) struct Options {
     /// Selects the few loads that are measured beside other parts.
     #[arg(skip)]
     is_beside_other_parts: bool,
+
+    #[command(flatten)]
+    pub(super) distance: Distance,
 
     #[command(flatten)]
     pub(super) folders: Folders,
@@ -100,13 +109,15 @@ impl Operation {
         matches!(self, Self::Kubernetes | Self::List)
     }
 
-    fn clients(self, has_rate: bool) -> &'static [u32] {
+    fn clients(self, has_rate: bool, is_far: bool) -> &'static [u32] {
         match self {
             Self::Watch => &[1000],
             Self::Kubernetes => &[64],
             Self::List => &[4],
             // With a rate, a client must be free whenever an operation is due.
             _ if has_rate => &[256],
+            Self::Put if is_far => &[1, 64],
+            Self::Range | Self::KeepAlive if is_far => &[1],
             Self::Put => &[1, 16, 64, 256],
             Self::Range => &[1, 64],
             Self::Mixed | Self::KeepAlive => &[64],
@@ -139,10 +150,23 @@ pub(super) enum Depth {
     Full,
 }
 
+/// Which members the clients use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Place {
+    /// All of them, beginning with the leader.
+    Spread,
+    Leader,
+    /// One follower.
+    Follower,
+}
+
 /// What the clients do, the same for every contender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Load {
     pub(super) operation: Operation,
+    pub(super) members: u32,
+    pub(super) distance: Distance,
+    pub(super) place: Place,
     pub(super) clients: u32,
     pub(super) value_bytes: u32,
     pub(super) rate: Option<u64>,
@@ -162,6 +186,9 @@ impl Load {
         };
         Self {
             operation,
+            members: USUAL_MEMBERS,
+            distance: Distance::default(),
+            place: Place::Spread,
             clients,
             value_bytes,
             rate: None,
@@ -172,9 +199,9 @@ impl Load {
     }
 
     pub(super) fn name(&self) -> String {
-        let Self { clients, value_bytes, rate, objects, .. } = *self;
+        let Self { members, clients, value_bytes, rate, objects, .. } = *self;
         let mut name =
-            load_name(USUAL_MEMBERS.into(), value_bytes.into(), clients.into(), "client", rate);
+            load_name(members.into(), value_bytes.into(), clients.into(), "client", rate);
         if ![0, USUAL_OBJECTS].contains(&objects) {
             name += &format!(", {objects} objects");
         }
@@ -182,6 +209,20 @@ impl Load {
             + if self.has_users { " and users" } else { "" }
             + if self.is_go { GO_CLIENT } else { "" }
             + if self.storing_step() > 1 { ", scattered" } else { "" }
+            + match self.place {
+                Place::Spread => "",
+                Place::Leader => ", at the leader",
+                Place::Follower => ", at a follower",
+            }
+    }
+
+    /// Returns the members that the clients use. The first of `members` leads.
+    pub(super) fn used<'a, T>(&self, members: &'a [T]) -> &'a [T] {
+        match self.place {
+            Place::Spread => members,
+            Place::Leader => &members[..1],
+            Place::Follower => &members[1..2],
+        }
     }
 
     /// Returns the same load through etcd's Go client, if it is one of Kubernetes or has puts of 64 KiB.
@@ -203,7 +244,7 @@ impl Load {
         clients.min(match self.operation {
             Operation::Watch => WATCH_CONNECTIONS,
             // Each member gets the same number of connections.
-            _ => clients.div_ceil(CLIENTS_PER_CONNECTION).next_multiple_of(USUAL_MEMBERS as usize),
+            _ => clients.div_ceil(CLIENTS_PER_CONNECTION).next_multiple_of(self.members as usize),
         })
     }
 
@@ -257,9 +298,14 @@ impl Options {
         Self { is_beside_other_parts: true, ..Self::default() }
     }
 
+    pub(super) fn member_count(&self) -> u32 {
+        self.members.unwrap_or(USUAL_MEMBERS)
+    }
+
     pub(super) fn loads(&self, depth: Depth) -> Result<Vec<Load>, BenchError> {
         let operations = match &self.operation[..] {
-            [] => Operation::value_variants(),
+            [] if self.distance.is_loopback() => Operation::value_variants(),
+            [] => &[Operation::Put, Operation::Range, Operation::KeepAlive],
             given => given,
         };
         let mut loads: Vec<Load> =
@@ -275,6 +321,11 @@ impl Options {
             for load in loads.iter_mut().filter(|it| it.operation == Operation::Range) {
                 load.clients = if load.clients > 1 { 256 } else { 1 };
             }
+        }
+        if !self.distance.is_loopback() {
+            let at_both =
+                |load| [Place::Leader, Place::Follower].map(|place| Load { place, ..load });
+            loads = loads.into_iter().flat_map(at_both).collect();
         }
         Ok(loads)
     }
@@ -304,8 +355,10 @@ impl Options {
     }
 
     fn loads_of(&self, operation: Operation, depth: Depth) -> Vec<Load> {
+        let (members, distance) = (self.member_count(), self.distance);
         let load = |clients: u32| {
-            let usual = Load { rate: self.rate, ..Load::new(operation, clients) };
+            let usual =
+                Load { members, distance, rate: self.rate, ..Load::new(operation, clients) };
             if operation.has_objects() {
                 return Load { objects: self.objects.unwrap_or(usual.objects), ..usual };
             }
@@ -313,13 +366,13 @@ impl Options {
             Load { value_bytes, has_users: self.secure, ..usual }
         };
         let clients = match &self.clients[..] {
-            [] => operation.clients(self.rate.is_some()),
+            [] => operation.clients(self.rate.is_some(), !distance.is_loopback()),
             given => given,
         };
         let mut loads: Vec<Load> = clients.iter().copied().map(load).collect();
         match operation {
             _ if !self.clients.is_empty() || self.rate.is_some() => {}
-            Operation::Put if self.value_bytes.is_none() => {
+            Operation::Put if self.value_bytes.is_none() && distance.is_loopback() => {
                 loads.extend((depth != Depth::Quick).then(|| load(SATURATING_CLIENTS)));
                 let large = LARGE.iter().take(if depth == Depth::Quick { 1 } else { 2 });
                 loads.extend(

@@ -9,8 +9,10 @@ use serde::de::DeserializeOwned;
 
 use super::protocol::{Checked, Connect, Elected, Founder, Ran, Run, Sample, Start, Usage};
 use super::trace::Paths;
+use crate::bench::distance::{Distance, Traffic};
 use crate::bench::error::{BenchError, Fault};
 use crate::bench::process::{CLUSTER, Consumed, Contender, Nothing, Process, Url};
+use crate::bench::relay::{Relays, address_in};
 use crate::bench::scratch::Scratch;
 use crate::bench::syscalls::Counter;
 use crate::bench::trial::Trial;
@@ -21,6 +23,7 @@ pub(crate) struct Cluster {
     name: String,
     load: String,
     members: Vec<Process>,
+    relays: Option<Relays>,
     // Dropped after the processes have ended.
     scratch: Scratch,
 }
@@ -50,6 +53,7 @@ impl Cluster {
     pub(crate) fn start(
         contender: &Contender,
         members: u32,
+        distance: Distance,
         folder: &Path,
         load: &str,
     ) -> Result<Self, BenchError> {
@@ -57,6 +61,8 @@ impl Cluster {
             name: contender.about.contender.clone(),
             load: load.to_owned(),
             members: Vec::new(),
+            relays: Relays::start(distance)
+                .map_err(|source| BenchError::io("the relays", source))?,
             scratch: Scratch::inside(folder)?,
         };
         let founded = cluster.found(contender, members.into());
@@ -80,7 +86,11 @@ impl Cluster {
                 snapshot_entries: SNAPSHOT_ENTRIES,
                 catch_up_entries: CATCH_UP_ENTRIES,
             };
-            let Url { url } = self.ask(id, "start", start, ANSWER_TIME_MAX)?;
+            let Url { mut url } = self.ask(id, "start", start, ANSWER_TIME_MAX)?;
+            if let Some(relays) = &self.relays {
+                let relay = address_in(&url).and_then(|member| relays.in_front_of(member));
+                url = format!("http://{}", relay.map_err(|error| error.to_string())?);
+            }
             founders.push(Founder { id, url });
         }
         self.ask_all::<Nothing>("connect", Connect { members: founders })?;
@@ -100,6 +110,7 @@ impl Cluster {
         for member in &self.members {
             member.reset_peak_memory();
         }
+        let relayed = self.relayed_bytes();
         let (ran, used) = if let Some(paths) = paths {
             self.sample(sample_every)?;
             let ran = self.run(Run { sample_every, ..run })?;
@@ -125,7 +136,15 @@ impl Cluster {
             followers: followers / ran.ops,
             peak_bytes: self.members.iter().map(Process::peak_memory_bytes).collect(),
             fsyncs: Some([fsyncs(&used[..1]), fsyncs(&used[1..])]),
+            traffic: Traffic {
+                relayed_bytes: self.relayed_bytes() - relayed,
+                value_bytes: ran.ops * run.value_bytes as u64,
+            },
         })
+    }
+
+    fn relayed_bytes(&self) -> u64 {
+        self.relays.as_ref().map_or(0, Relays::bytes)
     }
 
     fn sample(&mut self, every: u64) -> Result<(), BenchError> {

@@ -11,6 +11,7 @@ mod trace;
 use std::path::Path;
 use std::time::Duration;
 
+use super::distance::Distance;
 use super::error::BenchError;
 use super::etcd::contenders;
 use super::process::Contender;
@@ -48,7 +49,9 @@ pub(super) fn measure(
 ) -> Result<PartRun, BenchError> {
     let places = options.folders.places(options.member_count(), &mut report.notes)?;
     scratch::remove_on_signals()?;
-    let plan = settings.plan(if settings.against_etcd() { AGAINST } else { QUICK }, FULL);
+    let (distance, usual) =
+        (options.distance, if settings.against_etcd() { AGAINST } else { QUICK });
+    let plan = settings.plan(distance.stretch(usual), distance.stretch(FULL));
     let about = "its member in its default configuration, but with longer timeouts; values are \
                  proposed by tasks on the leader's thread";
     let traced = "as raftwire, but members record when they did what with sampled entries";
@@ -65,13 +68,15 @@ pub(super) fn measure(
     let mut counter = Counter::new();
     for ((medium, folder), load) in runs {
         progress.show(format!("{}, {medium}", load.name()));
-        let rows = compete(load, medium, folder, &all, &plan, &mut counter, &mut report.notes)?;
-        report.rows.extend(rows);
+        let rows =
+            compete(load, distance, medium, folder, &all, &plan, &mut counter, &mut report.notes)?;
+        report.rows.extend(rows.into_iter().map(|row| distance.mark(row)));
         progress.input_done();
     }
     let syscalls = ("syscalls_by".to_owned(), counter.label());
     let conditions = scratch::conditions(&places).chain([syscalls]).collect();
-    let contenders = all.into_iter().map(|it| it.about).chain([limit::about()]).collect();
+    let limit = distance.is_loopback().then(limit::about);
+    let contenders = all.into_iter().map(|it| it.about).chain(limit).collect();
     Ok(plan.part_run(Part::Commit, conditions, contenders))
 }
 
@@ -81,6 +86,7 @@ pub(super) fn measure(
 /// An idle cluster only sends a heartbeat every 100 ms.
 fn compete(
     load: &Load,
+    distance: Distance,
     medium: &str,
     folder: &Path,
     contenders: &[Contender],
@@ -91,7 +97,7 @@ fn compete(
     let name = load.name();
     room::expect_room(folder, load.members.into(), load.value_bytes as usize)?;
     let mut clusters = Clusters::new(contenders.len(), folder, Cluster::folder)?;
-    let start = |at: usize| Cluster::start(&contenders[at], load.members, folder, &name);
+    let start = |at: usize| Cluster::start(&contenders[at], load.members, distance, folder, &name);
     for at in 0..contenders.len() {
         clusters.with(at, || start(at), |_| Ok(()))?;
     }
@@ -106,9 +112,11 @@ fn compete(
         seed: plan.seed,
         sample_every: 0,
     };
-    let mut limit = Limit::new(load, folder, plan.seed)?;
+    // The limit has no network, so it says nothing about a distance.
+    let limit = distance.is_loopback().then(|| Limit::new(load, folder, plan.seed));
+    let mut limit = limit.transpose()?;
     let trials = run_trials(contenders.len(), plan.repetitions, |at| {
-        if at == 0 {
+        if let (0, Some(limit)) = (at, &mut limit) {
             limit.trial(plan.budget / LIMIT_PART)?;
         }
         // Other values in each trial, so that a state that does not change is noticed.
@@ -129,12 +137,13 @@ fn compete(
     for ((contender, trials), syscalls) in contenders.iter().zip(trials).zip(syscalls) {
         let mut row = Row::new(Part::Commit, COMMIT, &name, medium, &contender.about.contender);
         summarize(&mut row, &trials);
+        distance.set_figures(&mut row, &trials, |trial| trial.latencies_us[0]);
         let counts = || syscalls.iter().flatten();
         row.set(&SYSCALLS, counts().map(|[leader, followers]| leader + followers));
         row.set(&LEADER_SYSCALLS, counts().map(|[leader, _]| *leader));
         rows.push(row);
     }
-    rows.push(limit.row(medium));
+    rows.extend(limit.map(|limit| limit.row(medium)));
     rows.extend(paths.iter().flatten().flat_map(|paths| paths.rows(&name, medium)));
     Ok(rows)
 }

@@ -1,7 +1,8 @@
 //! The options of `bench commit`: loads, and folders for the members' data.
 
+use crate::bench::distance::Distance;
 use crate::bench::scratch::Folders;
-use crate::bench::shape::{USUAL_MEMBERS, USUAL_VALUE_BYTES, load_name};
+use crate::bench::shape::{USUAL_MEMBERS, USUAL_VALUE_BYTES, load_name, members};
 
 #[derive(Debug, Default, clap::Args)]
 #[command(next_help_heading = "Options of commit")]
@@ -30,6 +31,9 @@ pub(crate) struct Options {
     rate: Option<u64>,
 
     #[command(flatten)]
+    pub(super) distance: Distance,
+
+    #[command(flatten)]
     pub(super) folders: Folders,
 }
 
@@ -42,13 +46,6 @@ const LARGE: [(u32, u32); 2] = [(16, 64 << 10), (4, 1 << 20)];
 ///
 /// This benchmark never compacts, so the members keep every value. Values of 64 KiB fill a tmpfs at 0.5 GB a second.
 const TMPFS_VALUE_BYTES_MAX: u32 = 1 << 10;
-
-fn members(text: &str) -> Result<u32, &'static str> {
-    match text {
-        "3" | "5" | "7" => text.parse().map_err(|_| "a number"),
-        _ => Err("expected 3, 5 or 7"),
-    }
-}
 
 /// What the proposers do, the same for every contender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

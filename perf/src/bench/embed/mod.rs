@@ -2,6 +2,7 @@
 
 pub(super) mod program;
 
+use std::io;
 use std::time::Duration;
 
 use raftwire_embedded::{
@@ -10,8 +11,10 @@ use raftwire_embedded::{
 };
 use serde::de::DeserializeOwned;
 
+use super::distance::{Distance, Traffic};
 use super::error::BenchError;
 use super::process::{Consumed, Contender, Nothing, Process};
+use super::relay::{self, Relays, address_in};
 use super::report::row::{
     BARE_RAFT, BARE_SOCKET, CPU, CPU_ABOVE_RAFT, FOLLOWER_WRITES, IN_GROUPS, JSON_HTTP,
     LEADER_WRITES, NO_GROUPS, ONE_GROUP, OPENRAFT, OPENRAFT_09, OURS, PLAIN_SOCKET, Part, RAFT_RS,
@@ -34,7 +37,13 @@ pub(crate) struct Options {
     /// How many groups share the connections
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     groups: u32,
+
+    #[command(flatten)]
+    distance: Distance,
 }
+
+const QUICK: (u32, Duration) = (3, Duration::from_millis(500));
+const FULL: (u32, Duration) = (5, Duration::from_secs(3));
 
 /// How many appends of the groups are on their way at a time.
 const GROUPS_WINDOW: usize = 256;
@@ -53,9 +62,11 @@ pub(crate) fn measure(
     options: &Options,
     report: &mut Report,
 ) -> Result<PartRun, BenchError> {
-    let plan = settings.plan((3, Duration::from_millis(500)), (5, Duration::from_secs(3)));
+    let distance = options.distance;
+    let plan = settings.plan(distance.stretch(QUICK), distance.stretch(FULL));
     let failed = |reason| BenchError::Process { name: program::NAME.to_owned(), reason };
     let (contender, built) = program::find(&mut report.notes).map_err(failed)?;
+    let start = |name, kind| Cluster::start(&contender, name, kind, distance);
     let openraft: &dyn Fn(Network) -> Kind = &|network| Kind::Openraft(network, options.bytes);
     let openraft_09: &dyn Fn(Network) -> Kind = &|it| Kind::Openraft09(it, options.bytes);
     for (operation, kind, left_out) in [
@@ -64,21 +75,23 @@ pub(crate) fn measure(
         (RAFT_RS, &Kind::RaftRs, &[JSON_HTTP]),
     ] {
         let networks = NETWORKS.iter().filter(|it| !left_out.contains(&it.0));
-        let clusters = networks.map(|&(name, it)| Cluster::start(&contender, name, kind(it)));
+        let networks = networks.filter(|it| it.1 != Network::None || distance.is_loopback());
+        let clusters = networks.map(|&(name, it)| start(name, kind(it)));
         let mut clusters = clusters.collect::<Result<Vec<_>, _>>()?;
         for &proposers in &options.proposers {
             let input = format!("{proposers} proposer{}", if proposers == 1 { "" } else { "s" });
             let input =
                 if options.bytes == 256 { input } else { format!("{input} of {}", options.bytes) };
             let load = Load { window: proposers.into(), bytes: options.bytes, time: plan.budget };
-            add_rows(&mut clusters, operation, &input, load, plan, report)?;
+            add_rows(&mut clusters, operation, &input, load, plan, distance, report)?;
         }
     }
     let counts = [(OURS, options.groups), (ONE_GROUP, 1), (NO_GROUPS, 0)];
-    let pairs = counts.map(|(name, count)| Cluster::start(&contender, name, Kind::Groups(count)));
+    let pairs = counts.map(|(name, count)| start(name, Kind::Groups(count)));
     let mut pairs = pairs.into_iter().collect::<Result<Vec<_>, _>>()?;
     let load = Load { window: GROUPS_WINDOW, bytes: 256, time: plan.budget };
-    add_rows(&mut pairs, IN_GROUPS, &format!("{} groups", options.groups), load, plan, report)?;
+    let input = format!("{} groups", options.groups);
+    add_rows(&mut pairs, IN_GROUPS, &input, load, plan, distance, report)?;
 
     let others = built.networks.iter().filter_map(|(network, version, about)| {
         Some(About::new(NETWORKS.iter().find(|it| it.1 == *network)?.0, version, about))
@@ -96,6 +109,7 @@ fn add_rows(
     input: &str,
     load: Load,
     plan: Plan,
+    distance: Distance,
     report: &mut Report,
 ) -> Result<(), BenchError> {
     let count = clusters.len();
@@ -120,7 +134,10 @@ fn add_rows(
         if cluster.processes.len() > 1 {
             set_writes(&mut row, &writes);
         }
-        rows.push(row);
+        // The nodes measure no latency. But the window is always full, so the mean follows from the rate.
+        let mean_us = |it: &Trial| load.window as f64 * it.seconds * 1e6 / it.operations as f64;
+        distance.set_figures(&mut row, &trials, mean_us);
+        rows.push(distance.mark(row));
     }
     set_shares(&mut rows);
     report.rows.extend(rows);
@@ -156,19 +173,31 @@ fn set_shares(rows: &mut [Row]) {
 struct Cluster {
     name: &'static str,
     processes: Vec<Process>,
+    relays: Option<Relays>,
     /// How many values the leader has confirmed so far. The groups have no raft, and apply nothing.
     confirmed: Option<u64>,
 }
 
 impl Cluster {
-    fn start(contender: &Contender, name: &'static str, kind: Kind) -> Result<Self, BenchError> {
-        let processes = Self::connect(contender, kind);
+    fn start(
+        contender: &Contender,
+        name: &'static str,
+        kind: Kind,
+        distance: Distance,
+    ) -> Result<Self, BenchError> {
+        let relays =
+            Relays::start(distance).map_err(|source| BenchError::io("the relays", source))?;
+        let processes = Self::connect(contender, kind, relays.as_ref());
         let failed = |reason| BenchError::Process { name: name.to_owned(), reason };
         let confirmed = (!matches!(kind, Kind::Groups(_))).then_some(0);
-        Ok(Self { name, processes: processes.map_err(failed)?, confirmed })
+        Ok(Self { name, processes: processes.map_err(failed)?, relays, confirmed })
     }
 
-    fn connect(contender: &Contender, kind: Kind) -> Result<Vec<Process>, String> {
+    fn connect(
+        contender: &Contender,
+        kind: Kind,
+        relays: Option<&Relays>,
+    ) -> Result<Vec<Process>, String> {
         let (nodes, count) = match kind {
             Kind::Groups(_) => (2, 2),
             Kind::Openraft(Network::None, _)
@@ -181,8 +210,15 @@ impl Cluster {
         let places = || (1..=nodes).zip((0..count).cycle());
         let mut urls = Vec::new();
         for (id, at) in places() {
-            let Url { url } = processes[at].ask("start", Start { id, kind }, ANSWER_TIME_MAX)?;
-            urls.push(url);
+            let failed = |error: io::Error| format!("the relay of node {id}: {error}");
+            let port = relays.map(|_| relay::listen()).transpose().map_err(failed)?;
+            let advertised = port.as_ref().map(|(_, address)| format!("http://{address}"));
+            let start = Start { id, kind, advertised: advertised.clone() };
+            let Url { url } = processes[at].ask("start", start, ANSWER_TIME_MAX)?;
+            if let Some((relays, (listener, _))) = relays.zip(port) {
+                address_in(&url).and_then(|node| relays.serve(listener, node)).map_err(failed)?;
+            }
+            urls.push(advertised.unwrap_or(url));
         }
         // The leader is last, because it waits for its election.
         for (id, at) in places().collect::<Vec<_>>().into_iter().rev() {
@@ -196,11 +232,17 @@ impl Cluster {
         self.processes.iter_mut().map(|it| it.ask(op, Nothing {}, ANSWER_TIME_MAX)).collect()
     }
 
+    fn relayed_bytes(&self) -> u64 {
+        self.relays.as_ref().map_or(0, Relays::bytes)
+    }
+
     fn run(&mut self, load: Load) -> Result<(Trial, TrialWrites), String> {
         let earlier: Vec<Writes> = self.ask_all("writes")?;
         let before: Vec<Consumed> = self.ask_all("usage")?;
+        let relayed = self.relayed_bytes();
         let within = ANSWER_TIME_MAX + load.time;
         let Done { operations, seconds } = self.processes[0].ask("run", load, within)?;
+        let relayed_bytes = self.relayed_bytes() - relayed;
         let after: Vec<Consumed> = self.ask_all("usage")?;
         let later: Vec<Writes> = self.ask_all("writes")?;
         let mut writes = later.into_iter().zip(earlier).map(|(now, then)| now.since(then));
@@ -214,6 +256,7 @@ impl Cluster {
             followers: used.fold(Consumed::default(), |sum, used| sum + used),
             peak_bytes: self.processes.iter().map(Process::peak_memory_bytes).collect(),
             fsyncs: None,
+            traffic: Traffic { relayed_bytes, value_bytes: operations * u64::from(load.bytes) },
         };
         Ok((trial, [writes.next().unwrap_or_default(), writes.sum()]))
     }

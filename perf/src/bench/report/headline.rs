@@ -31,7 +31,8 @@ pub(super) fn title(report: &Report) -> String {
 fn headline(rows: &[Row]) -> Option<String> {
     let mut candidates = Vec::new();
     for (operation, input, measure, verb, unit) in HEADLINES {
-        for row in rows.iter().filter(|row| row.contender == OURS && row.operation == operation) {
+        let near = rows.iter().filter(|row| row.distance.is_none());
+        for row in near.filter(|row| row.contender == OURS && row.operation == operation) {
             let Some(ours) = row.value(measure) else { continue };
             let rivals = rows.iter().filter(|it| it.is_same_test(row) && it.rival().is_some());
             let speeds = rivals.filter_map(|rival| match measure.better {

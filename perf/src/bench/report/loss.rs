@@ -98,7 +98,9 @@ pub(super) fn lines(losses: &[Loss], figures_max: usize) -> Vec<String> {
 impl Loss {
     fn words(&self) -> String {
         let name = match &*self.metric {
-            "allocated" | "copied" | "sent" | "written" => format!("bytes {}", self.metric),
+            "allocated" | "copied" | "relayed" | "sent" | "written" => {
+                format!("bytes {}", self.metric)
+            }
             other => other.replace('_', " ").replace("cpu", "CPU"),
         };
         if self.theirs <= 0.0 {

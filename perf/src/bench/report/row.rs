@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::bench::distance::Distance;
+
 /// The contenders, as tables and reports call them.
 pub(crate) const OURS: &str = "raftwire";
 pub(crate) const PLAIN: &str = "plain prost";
@@ -114,6 +116,9 @@ pub(crate) struct Row {
     pub(crate) input: String,
     /// `memory`, `loopback`, `TLS`, `disk` or `tmpfs`.
     pub(crate) medium: String,
+    /// The network between the members, unless it is loopback. The input names it too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) distance: Option<Distance>,
     pub(crate) contender: String,
     /// How many messages or operations were measured, in all repetitions.
     pub(crate) samples: u64,
@@ -168,6 +173,12 @@ pub(crate) const P50: Measure = lower("p50", "us");
 pub(crate) const P99: Measure = lower("p99", "us");
 pub(crate) const P999: Measure = lower("p999", "us");
 pub(crate) const MAX: Measure = lower("max", "us");
+/// The latency divided by the round trip between the members.
+pub(crate) const ROUND_TRIPS: Measure = lower("round_trips", "ratio");
+/// The bytes between all members.
+pub(crate) const RELAYED: Measure = lower("relayed", "B");
+/// The same for each byte of a value that was written.
+pub(crate) const RELAYED_PER_BYTE: Measure = lower("relayed_per_byte", "ratio");
 pub(crate) const CPU: Measure = lower("cpu", "us");
 pub(crate) const LEADER_CPU: Measure = lower("leader_cpu", "us");
 pub(crate) const FOLLOWER_CPU: Measure = lower("follower_cpu", "us");
@@ -250,6 +261,7 @@ impl Row {
             operation: operation.to_owned(),
             input: input.to_string(),
             medium: medium.to_owned(),
+            distance: None,
             contender: contender.to_owned(),
             samples: 0,
             metrics: BTreeMap::new(),

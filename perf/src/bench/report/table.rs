@@ -11,9 +11,9 @@ use super::row::{
     GAP, IN_GROUPS, INVALID_SAMPLES, JSON_HTTP, LAST_RELEASE, LATENCY, LEADER_ALLOCATIONS,
     LEADER_CPU, LEADER_FSYNCS, LEADER_MEMORY, LEADER_SYSCALLS, LEADER_WRITES, MAX, MEMORY, Measure,
     Metric, OFF_FOLLOWER, OFF_LEADER_WAL, OURS, P50, P99, P999, PHASES, PHASES_MEAN, PLAIN,
-    PLAIN_SOCKET, Part, QUIET, RATE, RESTART, Row, SAME_WORK_MEMORY, SENT, SERIAL_CPU,
-    SHARE_OF_TONIC, SLOWEST, SWITCHES, SYSCALLS, THREAD_CPU, THREADS, THROUGHPUT, TIME, TONIC,
-    UPKEEP, WRITTEN, operations, ratio,
+    PLAIN_SOCKET, Part, QUIET, RATE, RELAYED, RELAYED_PER_BYTE, RESTART, ROUND_TRIPS, Row,
+    SAME_WORK_MEMORY, SENT, SERIAL_CPU, SHARE_OF_TONIC, SLOWEST, SWITCHES, SYSCALLS, THREAD_CPU,
+    THREADS, THROUGHPUT, TIME, TONIC, UPKEEP, WRITTEN, operations, ratio,
 };
 
 #[derive(Clone, Debug, Default)]
@@ -37,14 +37,20 @@ pub(crate) enum Detail {
 /// The width of running text.
 pub(crate) const SCREEN_COLUMNS: usize = 100;
 
+const DISTANCE_NOTE: &str = " Round trips: the latency divided by the round trip between the members. \
+    Relayed: the bytes between all members, for one operation and for one byte of a value.";
+
 const UPKEEPS: [&str; 4] = [QUIET, DURING_FIRST_COMPACTION, DURING_COMPACTION, DURING_SNAPSHOT];
 
 /// The columns in their order, and whether a terminal shows them.
-const COLUMNS: [(&str, &Measure, bool); 37] = [
+const COLUMNS: [(&str, &Measure, bool); 40] = [
     ("ns", &TIME, true),
     ("first read ms", &FIRST_READ, true),
     ("per s", &RATE, true),
     ("MB/s", &THROUGHPUT, true),
+    ("round trips", &ROUND_TRIPS, true),
+    ("relayed B", &RELAYED, true),
+    ("per value B", &RELAYED_PER_BYTE, true),
     ("p50 us", &P50, true),
     ("p99", &P99, true),
     ("p99.9", &P999, true),
@@ -89,10 +95,12 @@ const OFF_PATH: [(&str, &Measure); 4] = [
 ];
 
 /// The columns of the table of ratios.
-const RATIOS: [(&str, &Measure); 16] = [
+const RATIOS: [(&str, &Measure); 18] = [
     ("time", &TIME),
     ("first read", &FIRST_READ),
     ("rate", &RATE),
+    ("round trips", &ROUND_TRIPS),
+    ("relayed", &RELAYED),
     ("p50", &P50),
     ("p99", &P99),
     ("p99.9", &P999),
@@ -162,10 +170,11 @@ fn figures(rows: &[Row], operation: &str, detail: Detail) -> Table {
         }
         cells
     };
+    let is_far = rows.iter().any(|row| row.get(&RELAYED).is_some());
     let part = rows.first().map_or(Part::Codec, |row| row.part);
     Table {
         title: capitalized(operation),
-        note: note(part, operation).to_owned(),
+        note: [note(part, operation), if is_far { DISTANCE_NOTE } else { "" }].concat(),
         names,
         header: header.into_iter().map(str::to_owned).collect(),
         groups: rows

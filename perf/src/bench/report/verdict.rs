@@ -47,6 +47,7 @@ impl Goal {
     fn is_about(&self, row: &Row) -> bool {
         row.part == self.part
             && row.contender == self.contender
+            && row.distance.is_none()
             // A row for a thread has only that thread's CPU time, so no goal applies to it.
             && row.operation != THREADS
             && (row.medium == TLS) == (self.medium == TLS)

@@ -111,7 +111,7 @@ impl Pair {
                     peak_bytes: [&self.leader, &self.follower]
                         .map(Process::peak_memory_bytes)
                         .into(),
-                    fsyncs: None,
+                    ..Trial::default()
                 });
             }
             run.duration_ms *= LONGER;

@@ -1,0 +1,277 @@
+//! TCP relays that put a [`Distance`] between the members of a cluster.
+//!
+//! They run on a thread of this command, so their CPU time is not that of a contender.
+//!
+//! A relay cannot tell which member has dialled it, and contenders differ in who dials. So a bandwidth
+//! for each relay would favour some of them. Instead, all connections of a cluster share one link.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::net::tcp::{ReadHalf, WriteHalf};
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
+
+use super::distance::Distance;
+use super::pace::Alarm;
+
+/// What one direction of a connection may have on its way. Linux's largest send buffer has this size by default.
+const WINDOW_BYTES: usize = 4 << 20;
+/// What a piece costs of the window, beyond its bytes.
+const OVERHEAD_BYTES: usize = 128;
+
+/// A piece occupies the link for 1 ms, within these limits. So a large message delays others only briefly.
+const PIECE_BYTES_MIN: usize = 1500;
+const PIECE_BYTES_MAX: usize = 64 << 10;
+
+/// The link is booked this far ahead, so that it is not idle if the thread wakes late.
+const BOOKED_AHEAD: Duration = Duration::from_millis(2);
+
+/// The relays of one cluster. Dropping them closes their connections.
+#[derive(Debug)]
+pub(crate) struct Relays {
+    shared: Arc<Shared>,
+    runtime: Runtime,
+}
+
+#[derive(Debug)]
+struct Shared {
+    distance: Distance,
+    is_bypassed: AtomicBool,
+    bytes: AtomicU64,
+    /// When the link is free again. The lock is fair, so the connections take turns.
+    link: Mutex<(Instant, Alarm)>,
+    /// The pieces of all connections are due in the order in which they were sent, so one timer serves all.
+    wire: UnboundedSender<(Instant, Piece, UnboundedSender<Piece>)>,
+}
+
+/// Some bytes, and their share of the window.
+type Piece = (Vec<u8>, OwnedSemaphorePermit);
+
+impl Relays {
+    /// Starts the thread. Loopback needs no relays.
+    pub(crate) fn start(distance: Distance) -> io::Result<Option<Self>> {
+        if distance.is_loopback() {
+            return Ok(None);
+        }
+        // Several clusters of seven members need more than the usual 1024 sockets.
+        let maximum = getrlimit(Resource::Nofile).maximum;
+        let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(1)
+            .thread_name("relay")
+            .enable_all()
+            .build()?;
+        let (wire, pieces) = unbounded_channel();
+        let link = {
+            let _inside = runtime.enter();
+            runtime.spawn(deliver(pieces, Alarm::new()?));
+            Mutex::new((Instant::now(), Alarm::new()?))
+        };
+        let shared = Shared { distance, is_bypassed: false.into(), bytes: 0.into(), link, wire };
+        Ok(Some(Self { shared: Arc::new(shared), runtime }))
+    }
+
+    /// Starts a relay in front of a member, and returns its address.
+    pub(crate) fn in_front_of(&self, member: SocketAddr) -> io::Result<SocketAddr> {
+        let (listener, address) = listen()?;
+        self.serve(listener, member).map(|()| address)
+    }
+
+    /// Relays each connection of `listener` to a member.
+    pub(crate) fn serve(&self, listener: TcpListener, member: SocketAddr) -> io::Result<()> {
+        let _inside = self.runtime.enter();
+        listener.set_nonblocking(true)?;
+        let (listener, shared) =
+            (tokio::net::TcpListener::from_std(listener)?, self.shared.clone());
+        self.runtime.spawn(async move {
+            while let Ok((dialler, _)) = listener.accept().await {
+                tokio::spawn(shared.clone().relay(dialler, member));
+            }
+        });
+        Ok(())
+    }
+
+    /// Turns the delay and the limit off or on. Work that is not measured need not wait for them.
+    pub(crate) fn bypass(&self, is_bypassed: bool) {
+        self.shared.is_bypassed.store(is_bypassed, Relaxed);
+    }
+
+    /// Returns the bytes that all members have sent to each other so far.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.shared.bytes.load(Relaxed)
+    }
+}
+
+/// Opens the port of a relay whose member has no address yet.
+pub(crate) fn listen() -> io::Result<(TcpListener, SocketAddr)> {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+    listener.local_addr().map(|address| (listener, address))
+}
+
+/// Returns the address in a member's answer to `start`.
+pub(crate) fn address_in(url: &str) -> io::Result<SocketAddr> {
+    let address = url.strip_prefix("http://").and_then(|address| address.parse().ok());
+    address.ok_or_else(|| io::Error::other(format!("cannot relay to the URL {url}")))
+}
+
+impl Shared {
+    fn distance(&self) -> Distance {
+        if self.is_bypassed.load(Relaxed) { Distance::default() } else { self.distance }
+    }
+
+    async fn relay(self: Arc<Self>, mut dialler: TcpStream, member: SocketAddr) -> io::Result<()> {
+        // TCP's handshake takes a round trip.
+        tokio::time::sleep(self.distance().round_trip()).await;
+        let mut member = TcpStream::connect(member).await?;
+        dialler.set_nodelay(true)?;
+        member.set_nodelay(true)?;
+        let ((from_dialler, to_dialler), (from_member, to_member)) =
+            (dialler.split(), member.split());
+        // If one direction fails, the other one still delivers what is on its way.
+        let (there, back) =
+            tokio::join!(self.carry(from_dialler, to_member), self.carry(from_member, to_dialler));
+        there.and(back)
+    }
+
+    /// Carries one direction of a connection until it ends.
+    async fn carry(&self, from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> io::Result<()> {
+        let (sender, mut arrived) = unbounded_channel::<Piece>();
+        let write = async {
+            while let Some((bytes, _share)) = arrived.recv().await {
+                to.write_all(&bytes).await?;
+            }
+            to.shutdown().await
+        };
+        tokio::try_join!(self.read(from, sender), write).map(drop)
+    }
+
+    async fn read(&self, mut from: ReadHalf<'_>, to: UnboundedSender<Piece>) -> io::Result<()> {
+        let per_ms = self.distance.bits_per_s.and_then(|bits| usize::try_from(bits / 8000).ok());
+        let mut buffer =
+            vec![0; per_ms.unwrap_or(usize::MAX).clamp(PIECE_BYTES_MIN, PIECE_BYTES_MAX)];
+        let window = Arc::new(Semaphore::new(WINDOW_BYTES));
+        loop {
+            // The end of a connection travels as an empty piece, also after a reset.
+            let count = from.read(&mut buffer).await.unwrap_or(0);
+            self.bytes.fetch_add(count as u64, Relaxed);
+            let cost = u32::try_from(count + OVERHEAD_BYTES).map_err(io::Error::other)?;
+            let share = window.clone().acquire_many_owned(cost).await.map_err(io::Error::other)?;
+            let due = self.book(count as u64).await?;
+            let sent = self.wire.send((due, (buffer[..count].to_vec(), share), to.clone()));
+            if count == 0 || sent.is_err() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Waits for a turn on the link. Returns when the last of these bytes arrives.
+    async fn book(&self, bytes: u64) -> io::Result<Instant> {
+        let distance = self.distance();
+        let one_way = distance.round_trip() / 2;
+        let Some(bits_per_s) = distance.bits_per_s else { return Ok(Instant::now() + one_way) };
+        let mut link = self.link.lock().await;
+        let (free_at, alarm) = &mut *link;
+        alarm.sleep(free_at.saturating_duration_since(Instant::now() + BOOKED_AHEAD)).await?;
+        let sending = Duration::from_nanos(8 * bytes * 1_000_000_000 / bits_per_s);
+        *free_at = Instant::now().max(*free_at) + sending;
+        Ok(*free_at + one_way)
+    }
+}
+
+/// Passes each piece to the writer of its connection when it is due.
+async fn deliver(
+    mut wire: UnboundedReceiver<(Instant, Piece, UnboundedSender<Piece>)>,
+    alarm: Alarm,
+) -> io::Result<()> {
+    while let Some((due, piece, writer)) = wire.recv().await {
+        alarm.sleep(due.saturating_duration_since(Instant::now())).await?;
+        // An error means that the connection has ended.
+        let _ = writer.send(piece);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read, Write};
+    use std::net::{Shutdown, TcpStream};
+    use std::thread;
+
+    use super::*;
+
+    fn relays(round_trip_us: Option<u64>, bits_per_s: Option<u64>) -> Relays {
+        Relays::start(Distance { round_trip_us, bits_per_s }).unwrap().unwrap()
+    }
+
+    /// Returns the ends of a connection through a new relay.
+    fn connection(relays: &Relays) -> (TcpStream, TcpStream) {
+        let (member, address) = listen().unwrap();
+        let dialler = TcpStream::connect(relays.in_front_of(address).unwrap()).unwrap();
+        (dialler, member.accept().unwrap().0)
+    }
+
+    #[test]
+    fn a_handshake_and_an_answer_each_take_a_round_trip() {
+        let (relays, began) = (relays(Some(20_000), None), Instant::now());
+        let (mut dialler, mut member) = connection(&relays);
+        assert!(began.elapsed() >= Duration::from_millis(20));
+        let began = Instant::now();
+        dialler.write_all(b"ping").unwrap();
+        dialler.shutdown(Shutdown::Write).unwrap();
+        assert_eq!(io::read_to_string(&member).unwrap(), "ping");
+        member.write_all(b"pong").unwrap();
+        drop(member);
+        assert_eq!(io::read_to_string(dialler).unwrap(), "pong");
+        assert!(began.elapsed() >= Duration::from_millis(20));
+        assert_eq!(relays.bytes(), 8);
+    }
+
+    #[test]
+    fn all_relays_and_directions_share_the_bandwidth() {
+        let relays = relays(None, Some(8_000_000));
+        let (first, second) = (connection(&relays), connection(&relays));
+        let mut sent = vec![0; 50_000];
+        fastrand::fill(&mut sent);
+        let (sent, began) = (&sent, Instant::now());
+        thread::scope(|scope| {
+            for (mut from, mut to) in [first, (second.1, second.0)] {
+                scope.spawn(move || from.write_all(sent).unwrap());
+                scope.spawn(move || {
+                    let mut received = Vec::new();
+                    to.read_to_end(&mut received).unwrap();
+                    assert!(received == *sent);
+                });
+            }
+        });
+        assert!(began.elapsed() >= Duration::from_millis(100));
+    }
+
+    #[test]
+    fn a_member_that_does_not_read_stops_the_sender() {
+        let relays = relays(Some(1000), None);
+        let (mut dialler, _member) = connection(&relays);
+        dialler.set_write_timeout(Some(Duration::from_millis(200))).unwrap();
+        // The kernel's buffers on both sides hold some MiB too.
+        let block = vec![0; 1 << 20];
+        assert!((0..256).any(|_| dialler.write_all(&block).is_err()));
+    }
+
+    #[test]
+    fn a_bypass_does_not_wait() {
+        let relays = relays(Some(3_600_000_000), Some(1));
+        relays.bypass(true);
+        let (member, address) = listen().unwrap();
+        let dialler = TcpStream::connect(relays.in_front_of(address).unwrap()).unwrap();
+        dialler.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        thread::spawn(move || member.accept().unwrap().0.write_all(b"now").unwrap());
+        assert_eq!(io::read_to_string(dialler).unwrap(), "now");
+    }
+}
