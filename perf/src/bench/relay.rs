@@ -34,6 +34,9 @@ const PIECE_BYTES_MAX: usize = 64 << 10;
 /// The link is booked this far ahead, so that it is not idle if the thread wakes late.
 const BOOKED_AHEAD: Duration = Duration::from_millis(2);
 
+/// The round trip that a bypass keeps. After one faster heartbeat, a member of raftwire would take its follower for near.
+const BYPASS_US: u64 = 2000;
+
 /// The relays of one cluster. Dropping them closes their connections.
 #[derive(Debug)]
 pub(crate) struct Relays {
@@ -99,7 +102,7 @@ impl Relays {
         Ok(())
     }
 
-    /// Turns the delay and the limit off or on. Work that is not measured need not wait for them.
+    /// Turns the limit and most of the delay off or on. Work that is not measured need not wait for them.
     pub(crate) fn bypass(&self, is_bypassed: bool) {
         self.shared.is_bypassed.store(is_bypassed, Relaxed);
     }
@@ -124,7 +127,9 @@ pub(crate) fn address_in(url: &str) -> io::Result<SocketAddr> {
 
 impl Shared {
     fn distance(&self) -> Distance {
-        if self.is_bypassed.load(Relaxed) { Distance::default() } else { self.distance }
+        let round_trip_us = self.distance.round_trip_us.map(|us| us.min(BYPASS_US));
+        let short = Distance { round_trip_us, bits_per_s: None };
+        if self.is_bypassed.load(Relaxed) { short } else { self.distance }
     }
 
     async fn relay(self: Arc<Self>, mut dialler: TcpStream, member: SocketAddr) -> io::Result<()> {
@@ -265,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bypass_does_not_wait() {
+    fn a_bypass_hardly_waits() {
         let relays = relays(Some(3_600_000_000), Some(1));
         relays.bypass(true);
         let (member, address) = listen().unwrap();

@@ -271,6 +271,14 @@ fn clients_wait_for_a_round_trip_at_the_leader_and_at_a_follower() {
 }
 
 #[test]
+fn a_put_at_a_far_follower_takes_less_than_two_round_trips() {
+    let load = ["--operation=put", "--clients=1", "--duration=1s"];
+    let report = measure_on_disk("client", &[&load[..], &["--round-trip=300ms"]].concat());
+    let row = list(&report, "rows").iter().find(|row| text(row, "input").contains("follower"));
+    assert!(expect(row.unwrap(), "round_trips") < 1.99, "{row:?}");
+}
+
+#[test]
 fn commits_wait_for_the_round_trip_and_the_bandwidth() {
     let load = ["--proposers=1", "--value-bytes=25000", "--duration=100ms"];
     let report = measure_on_disk(

@@ -35,6 +35,9 @@ const ATTEMPTS_MAX: u32 = 3;
 /// The warm-up takes a fifth of the time.
 const WARM_UP_PART: u32 = 5;
 
+/// With a distance, the first warm-up under a leader takes at least this time. raftwire needs it to measure the distance.
+const FIRST_WARM_UP_MIN: Duration = Duration::from_millis(1500);
+
 enum AnyClients {
     Own(Box<Clients>),
     Go(GoClients),
@@ -56,6 +59,7 @@ pub(super) struct Cluster {
     /// Once the authentication is on, their targets have the token of root.
     members: Vec<Member>,
     relays: Option<Relays>,
+    warm_up_min: Duration,
     certificate: Option<PathBuf>,
     /// The program with etcd's Go client, if the load uses it.
     go_client: Option<Contender>,
@@ -80,6 +84,7 @@ impl Cluster {
             name: contender.about.contender.clone(),
             load: *load,
             members: Vec::new(),
+            warm_up_min: FIRST_WARM_UP_MIN * u32::from(!load.distance.is_loopback()),
             relays: Relays::start(load.distance)
                 .map_err(|source| BenchError::io("the relays", source))?,
             certificate: None,
@@ -160,6 +165,7 @@ impl Cluster {
             if let Some(measured) = measured.map_err(|fault| self.failed(fault))? {
                 return Ok(measured);
             }
+            self.warm_up_min = FIRST_WARM_UP_MIN;
         }
         Err(self.failed(format!("the leader changed in {ATTEMPTS_MAX} trials in a row").into()))
     }
@@ -168,7 +174,8 @@ impl Cluster {
     async fn try_trial(&mut self, length: Duration, seed: u64) -> Result<Option<Measured>, Fault> {
         let (members, mut clients) = self.connect(seed).await?;
         self.bypass_relays(false);
-        clients.run(Length::WarmUp(length / WARM_UP_PART)).await?;
+        let warm_up = (length / WARM_UP_PART).max(std::mem::take(&mut self.warm_up_min));
+        clients.run(Length::WarmUp(warm_up)).await?;
 
         let processes = self.processes();
         let usage = || processes.iter().copied().map(Usage::of).collect::<Result<Vec<_>, _>>();
