@@ -642,8 +642,13 @@ fn call_frames(seeds: &Seeds) -> Result<()> {
     Ok(())
 }
 
-/// Adds compressed streams, a compressed part, and batches that shrink or do not.
-fn packs(seeds: &Seeds) -> Result<()> {
+/// Adds compressed streams, a compressed part, and batches: some of etcd, and some that shrink or do not.
+fn packs(seeds: &Seeds, captures: &Path) -> Result<()> {
+    for name in ["leader-msgapp", "leader-message"] {
+        let mut bytes = fs::read(captures.join(name).with_extension("bin"))?;
+        bytes.truncate(2048);
+        seeds.write("packs", name, &[&[7][..], &bytes].concat())?;
+    }
     let start = b"\0\0\0\0\x01\0\x01\0\0\0\x0a\x28\xb5\x2f\xfd\0\x40\x1a\0\0\0";
     let varied: Vec<u8> = (0..=255).collect();
     for (name, bytes) in [
@@ -744,7 +749,7 @@ fn main() -> Result<()> {
     groups(&seeds)?;
     snapshot_parts(&seeds)?;
     call_frames(&seeds)?;
-    packs(&seeds)?;
+    packs(&seeds, &fuzz.join("../testdata/captures"))?;
     member_requests(&seeds)?;
     member_files(&seeds)?;
     choices(&seeds)

@@ -9,6 +9,7 @@
 use super::env::Env;
 use super::input::Input;
 use crate::buf::WriteQueue;
+use crate::transport::PackError;
 use crate::transport::compression::{
     PLAIN_BYTES_MAX, PREFIX_BYTES, Packer, STATE_BYTES, Unpacker, stored_prefix, unpack_part,
 };
@@ -49,7 +50,7 @@ fn unpack(
     mut packs: &[u8],
     mut sizes: impl Iterator<Item = usize>,
     mut on_plain: impl FnMut(&[u8]),
-) -> Result<bool, &'static str> {
+) -> Result<bool, PackError> {
     let mut unpacker = Unpacker::default();
     while !packs.is_empty() {
         let size = sizes.next().unwrap_or(usize::MAX).max(1);

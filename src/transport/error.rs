@@ -105,8 +105,8 @@ pub enum ConnectionError {
     /// The limit is half of [the budget](crate::buf::PoolConfig::budget_bytes), and a sixteenth for unknown addresses.
     /// The first MiB of each message does not count.
     ChunkedLimit(usize),
-    /// The peer sent invalid bytes on a compressed stream. The text says what is wrong.
-    InvalidCompression(&'static str),
+    /// The peer sent invalid bytes on a compressed stream.
+    InvalidCompression(super::PackError),
 }
 
 impl fmt::Display for ConnectionError {

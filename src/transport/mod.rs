@@ -140,6 +140,7 @@ mod message_class;
 mod message_handler;
 #[cfg(feature = "prometheus")]
 mod metrics;
+mod pack_error;
 mod peer;
 mod peer_status;
 mod peers;
@@ -186,6 +187,7 @@ pub use message_class::MessageClass;
 pub use message_handler::MessageHandler;
 #[cfg(feature = "prometheus")]
 pub use metrics::Metrics;
+pub use pack_error::PackError;
 pub use probe::ProbeStats;
 pub use proxy::Proxies;
 #[doc(hidden)]

@@ -55,6 +55,7 @@ impl<M: RaftMessage> MessageReceiver<M> {
         &mut self,
         mut body: BodyReader<'_>,
     ) -> Result<M, ConnectionError> {
+        use crate::transport::PackError;
         use crate::transport::compression::{Unpacker, charge_state};
         use bytes::Buf;
         // A head alone must take no memory.
@@ -75,8 +76,7 @@ impl<M: RaftMessage> MessageReceiver<M> {
                         .map_err(ConnectionError::InvalidCompression)?;
                     room.put_slice(plain);
                     if plain.is_empty() {
-                        let truncated =
-                            ConnectionError::InvalidCompression("the body ends within the message");
+                        let truncated = ConnectionError::InvalidCompression(PackError::Truncated);
                         packs = body.next().await?.ok_or(truncated)?;
                     } else {
                         let taken = packs.len() - rest.len();

@@ -9,7 +9,7 @@ use zstd_safe::{
     CCtx, CParameter, InBuffer, OutBuffer, ResetDirective, compress_bound, get_error_name,
 };
 
-/// Fewer bytes than this are always stored. Heartbeats and answers would gain only a few bytes.
+/// Fewer bytes than this are always stored. A heartbeat or an answer has 40 to 60 bytes, and its packet's headers have 66.
 const PLAIN_BYTES_MIN: usize = 128;
 
 /// The compressor of one connection. It allocates its window for the first pack.

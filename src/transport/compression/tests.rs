@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::buf::WriteQueue;
+use crate::transport::PackError;
 use crate::transport::snapshot_part::PART_BYTES_MAX;
 use bytes::Buf;
 use zstd_safe::{CCtx, CParameter, InBuffer, OutBuffer};
@@ -35,7 +36,7 @@ fn unpack<'a>(
     unpacker: &mut Unpacker,
     pieces: impl IntoIterator<Item = &'a [u8]>,
     bytes_max: usize,
-) -> Result<Vec<u8>, &'static str> {
+) -> Result<Vec<u8>, PackError> {
     let mut stream = Vec::new();
     for mut piece in pieces {
         while let bytes @ [_, ..] = unpacker.next(&mut piece, bytes_max)? {
@@ -90,18 +91,30 @@ fn a_batch_refers_to_earlier_ones() {
 
 #[test]
 fn refuses_what_exceeds_a_limit_and_keeps_the_error() {
+    assert!(zstd_safe::compress_bound(PLAIN_BYTES_MAX) <= COMPRESSED_BYTES_MAX);
     let whole_frame = PartPacker::default().pack(&text(999)).unwrap();
     for (packs, why) in [
-        (foreign_pack(&vec![0; PLAIN_BYTES_MAX + 1], WINDOW_LOG), "more than 128 KiB"),
-        (foreign_pack(&text(999), WINDOW_LOG + 1), "too much memory"),
-        ([&prefix(COMPRESSED, whole_frame.len())[..], &whole_frame].concat(), "has ended"),
-        ([&prefix(COMPRESSED, 9)[..], &[7; 9]].concat(), "Unknown frame"),
-        (prefix(STORED, 0).to_vec(), "is empty"),
-        (prefix(2, 1).to_vec(), "unknown kind"),
+        (foreign_pack(&vec![0; PLAIN_BYTES_MAX + 1], WINDOW_LOG), PackError::Expansion),
+        (
+            foreign_pack(&text(999), WINDOW_LOG + 1),
+            PackError::Zstandard("Frame requires too much memory for decoding"),
+        ),
+        (
+            [&prefix(COMPRESSED, whole_frame.len())[..], &whole_frame].concat(),
+            PackError::FrameEnded,
+        ),
+        (
+            [&prefix(COMPRESSED, 9)[..], &[7; 9]].concat(),
+            PackError::Zstandard("Unknown frame descriptor"),
+        ),
+        (prefix(STORED, 0).to_vec(), PackError::Length),
+        (prefix(STORED, STORED_BYTES_MAX + 1).to_vec(), PackError::Length),
+        (prefix(COMPRESSED, COMPRESSED_BYTES_MAX + 1).to_vec(), PackError::Length),
+        (prefix(2, 1).to_vec(), PackError::UnknownKind),
     ] {
         let mut unpacker = Unpacker::default();
         let error = unpack(&mut unpacker, [&packs[..]], usize::MAX).unwrap_err();
-        assert!(error.contains(why), "{error}");
+        assert_eq!(error, why);
         assert_eq!(unpacker.next(&mut &[][..], 1), Err(error));
     }
 }

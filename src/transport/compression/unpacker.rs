@@ -2,9 +2,13 @@
 //!
 //! The caller asks for the bytes piece by piece. So a pack that expands to many bytes takes no more memory than another one.
 
-use super::{COMPRESSED, PLAIN_BYTES_MAX, PREFIX_BYTES, STATE_BYTES, STORED, WINDOW_LOG};
-use crate::buf::{Charge, Pool};
+use super::{
+    COMPRESSED, COMPRESSED_BYTES_MAX, PLAIN_BYTES_MAX, PREFIX_BYTES, STATE_BYTES, STORED,
+    STORED_BYTES_MAX, WINDOW_LOG,
+};
+use crate::buf::{Charge, Pool, Reader};
 use crate::error::{DecodeError, DecodeErrorKind};
+use crate::transport::PackError;
 use crate::transport::context::MEMORY_RETRY;
 use std::fmt;
 use tokio::time::{Instant, sleep};
@@ -13,7 +17,7 @@ use zstd_safe::{DCtx, DParameter, InBuffer, OutBuffer, get_error_name};
 /// How many bytes one step decompresses.
 const PIECE_BYTES: usize = 32 << 10;
 
-/// The decompressor of one connection. Its errors are texts that say what is invalid.
+/// The decompressor of one connection.
 pub struct Unpacker {
     pub(super) context: DCtx<'static>,
     state: State,
@@ -37,7 +41,7 @@ enum State {
         plain: usize,
         may_have_more: bool,
     },
-    Failed(&'static str),
+    Failed(PackError),
 }
 
 const BETWEEN_PACKS: State = State::Prefix { bytes: 0, len: 0 };
@@ -63,22 +67,22 @@ impl Unpacker {
         &'a mut self,
         input: &mut &'i [u8],
         bytes_max: usize,
-    ) -> Result<&'a [u8], &'static str> {
+    ) -> Result<&'a [u8], PackError> {
         loop {
             self.state = match self.state {
                 State::Failed(error) => return Err(error),
                 State::Stored { left: 0 }
                 | State::Compressed { left: 0, may_have_more: false, .. } => BETWEEN_PACKS,
                 State::Prefix { bytes, len: PREFIX_BYTES } => State::after_prefix(bytes),
-                State::Prefix { bytes, len } => match input.split_off_first() {
+                State::Prefix { bytes, len } => match take(input, 1).first() {
                     Some(byte) => {
                         State::Prefix { bytes: bytes << 8 | u64::from(*byte), len: len + 1 }
                     }
                     None => return Ok(&[]),
                 },
                 State::Stored { left } => {
-                    let (stored, rest) = input.split_at(left.min(input.len()).min(bytes_max));
-                    (*input, self.state) = (rest, State::Stored { left: left - stored.len() });
+                    let stored = take(input, left.min(bytes_max));
+                    self.state = State::Stored { left: left - stored.len() };
                     return Ok(stored);
                 }
                 // zstd fails after several calls that make no progress.
@@ -103,19 +107,19 @@ impl Unpacker {
         left: usize,
         plain: usize,
         bytes_max: usize,
-    ) -> Result<usize, &'static str> {
+    ) -> Result<usize, PackError> {
         let room = bytes_max.min(PIECE_BYTES);
         let mut output = OutBuffer::around(self.piece.split_at_mut(room).0);
-        let mut packed = InBuffer::around(input.split_at(left.min(input.len())).0);
+        let mut packed = InBuffer::around(take(&mut { *input }, left));
         let wanted = self.context.decompress_stream(&mut output, &mut packed);
-        if wanted.map_err(get_error_name)? == 0 {
-            return Err("the frame of Zstandard has ended");
+        if wanted.map_err(|code| PackError::Zstandard(get_error_name(code)))? == 0 {
+            return Err(PackError::FrameEnded);
         }
         let (taken, len) = (packed.pos(), output.pos());
         if plain + len > PLAIN_BYTES_MAX {
-            return Err("a pack expands to more than 128 KiB");
+            return Err(PackError::Expansion);
         }
-        *input = input.split_at(taken).1;
+        take(input, taken);
         self.state = State::Compressed {
             left: left - taken,
             plain: plain + len,
@@ -139,6 +143,14 @@ impl Unpacker {
     }
 }
 
+/// Removes up to `bytes_max` bytes from the front of `input`.
+fn take<'a>(input: &mut &'a [u8], bytes_max: usize) -> &'a [u8] {
+    let mut reader = Reader::new(input);
+    let taken = reader.take(bytes_max.min(input.len())).map(|taken| taken.rest());
+    *input = reader.rest();
+    taken.unwrap_or_default()
+}
+
 /// Counts the memory of an unpacker against the budget of `pool`. Waits for room as long as a message would.
 pub(crate) async fn charge_state(pool: &Pool) -> Result<Charge, DecodeError> {
     let begin = Instant::now();
@@ -158,12 +170,13 @@ pub(crate) async fn charge_state(pool: &Pool) -> Result<Charge, DecodeError> {
 impl State {
     fn after_prefix(bytes: u64) -> Self {
         let [.., kind, a, b, c, d] = bytes.to_be_bytes();
-        let left = u32::from_be_bytes([a, b, c, d]) as usize;
-        match kind {
-            _ if left == 0 => Self::Failed("a pack is empty"),
-            STORED => Self::Stored { left },
-            COMPRESSED => Self::Compressed { left, plain: 0, may_have_more: false },
-            _ => Self::Failed("a pack has an unknown kind"),
+        match (kind, usize::try_from(u32::from_be_bytes([a, b, c, d]))) {
+            (STORED, Ok(left @ 1..=STORED_BYTES_MAX)) => Self::Stored { left },
+            (COMPRESSED, Ok(left @ 1..=COMPRESSED_BYTES_MAX)) => {
+                Self::Compressed { left, plain: 0, may_have_more: false }
+            }
+            (STORED | COMPRESSED, _) => Self::Failed(PackError::Length),
+            _ => Self::Failed(PackError::UnknownKind),
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::buf::{Charge, Pool};
 use crate::error::DecodeError;
 use crate::http::{Body, Step};
 use crate::transport::compression::{Unpacker, charge_state};
-use crate::transport::{BoxSocket, ConnectionError};
+use crate::transport::{BoxSocket, ConnectionError, PackError};
 use bytes::{Buf, BufMut, BytesMut};
 use std::pin::pin;
 use std::task::{Context, Poll, ready};
@@ -136,7 +136,7 @@ impl Unpacking {
         if !self.input.is_empty() {
             return Err(ConnectionError::UnexpectedBytes);
         }
-        let truncated = ConnectionError::InvalidCompression("the body ends within a pack");
+        let truncated = ConnectionError::InvalidCompression(PackError::Truncated);
         self.unpacker.is_between_packs().then_some(()).ok_or(truncated)
     }
 }

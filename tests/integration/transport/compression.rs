@@ -192,8 +192,8 @@ fn reading(body: &[u8], budget_bytes: usize) -> Member {
 #[tokio::test(start_paused = true)]
 async fn an_invalid_pack_ends_the_stream() {
     for (packs, why) in [
-        (&b"\0\0\0\0\x01\0\x02\0\0\0\x01"[..], "a pack has an unknown kind"),
-        (b"\0\0\0\0\x02\0", "the body ends within a pack"),
+        (&b"\0\0\0\0\x01\0\x02\0\0\0\x01"[..], "UnknownKind"),
+        (b"\0\0\0\0\x02\0", "Truncated"),
         // The frame asks for a window of 2 GiB.
         (b"\x01\0\0\0\x06\x28\xb5\x2f\xfd\0\xa8", "too much memory"),
     ] {

@@ -36,7 +36,7 @@ use raftwire::buf::PoolConfig;
 use raftwire::codec::{CodecConfig, Frame, Mode};
 use raftwire::error::{DecodeError, DecodeErrorKind, Fault};
 use raftwire::raftpb::{Dialect, Message};
-use raftwire::transport::Unpacker;
+use raftwire::transport::{PackError, Unpacker};
 use raftwire_storage::wal::{Tail, WalError};
 use recording::{Recording, StreamRequest};
 use std::io::{self, BufWriter, IsTerminal, Read, StdoutLock, Write};
@@ -309,7 +309,7 @@ impl<'a, W: Write> Inspector<'a, W> {
         self.unframer.finish()?;
         if self.unpacker.as_ref().is_some_and(|unpacker| !unpacker.is_between_packs()) {
             let end = self.unframer.file_offset();
-            return Err(Error::Unpack { why: "the body ends within a pack", end });
+            return Err(Error::Unpack { why: PackError::Truncated, end });
         }
         Ok(())
     }
@@ -327,7 +327,7 @@ enum Error {
     #[error(transparent)]
     Unframe(#[from] UnframeError),
     #[error("invalid compressed stream: {why}, before byte {end} of the file")]
-    Unpack { why: &'static str, end: u64 },
+    Unpack { why: PackError, end: u64 },
     #[error("{}", decode_error(.0))]
     Decode(#[from] DecodeError),
     #[error("{0}; this is not a msgappv2 stream. If it is a message stream, add --stream message")]
