@@ -5,6 +5,7 @@ use serde::{Deserialize, Deserializer, Serializer};
 
 /// One of etcd's two streams.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[allow(clippy::exhaustive_enums, reason = "a release has it like this")]
 pub enum Stream {
     /// `/raft/stream/msgapp`, which replicates the log.
     #[default]

@@ -3,6 +3,7 @@
 //! The command `raftwire` in `perf` parses the arguments and calls this library. The fuzz targets call it too.
 
 #![forbid(unsafe_code)]
+#![warn(missing_docs, clippy::exhaustive_enums)]
 
 pub mod craft;
 mod frame;

@@ -194,6 +194,7 @@ impl fmt::Display for Lost {
 
 /// Why a message cannot be sent on the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(clippy::exhaustive_enums, reason = "a release has it like this")]
 pub enum FrameError {
     /// The encoder refused the message.
     #[error(transparent)]

@@ -149,6 +149,7 @@ fn craft_lines(
 
 /// Why the input was not encoded completely.
 #[derive(Debug, thiserror::Error)]
+#[allow(clippy::exhaustive_enums, reason = "a release has it like this")]
 pub enum CraftError {
     /// A line is invalid.
     #[error("line {number}: {problem}")]
@@ -168,6 +169,7 @@ pub enum CraftError {
 
 /// Why a line is invalid.
 #[derive(Debug, thiserror::Error)]
+#[allow(clippy::exhaustive_enums, reason = "a release has it like this")]
 pub enum LineProblem {
     /// The line is longer than [`Options::line_bytes_max`].
     #[error("longer than {bytes_max} bytes")]

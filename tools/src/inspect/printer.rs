@@ -5,6 +5,7 @@ use std::io::{self, Write};
 
 /// How frames and records are printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[allow(clippy::exhaustive_enums, reason = "a release has it like this")]
 pub enum Format {
     /// A table to read.
     #[default]
