@@ -25,10 +25,34 @@ use tracing::warn;
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// The errors of the discovery service after which a repeated call would fail again.
-const REFUSALS: [&str; 3] = ["authentication failed", "permission denied", "user name is empty"];
 
 type Failure = Box<dyn Error + Send + Sync>;
+
+/// An error that the discovery service has answered.
+#[derive(Debug, thiserror::Error)]
+enum ServiceError {
+    /// A repeated call would fail again.
+    #[error("{0}")]
+    Refusal(String),
+    #[error("authentication is not enabled")]
+    NoAuthentication,
+    #[error("{0}")]
+    Other(String),
+}
+
+impl ServiceError {
+    /// Decodes a `grpc-message`. etcd's protocol names an error only by its text, as its own clients do.
+    fn decode(text: String) -> Self {
+        let refusals = ["authentication failed", "permission denied", "user name is empty"];
+        if text.starts_with("etcdserver") && refusals.iter().any(|it| text.contains(it)) {
+            Self::Refusal(text)
+        } else if text.contains("authentication is not enabled") {
+            Self::NoAuthentication
+        } else {
+            Self::Other(text)
+        }
+    }
+}
 
 #[derive(Debug)]
 pub(super) struct Endpoint {
@@ -108,12 +132,12 @@ impl<'a> Client<'a> {
     ) -> Result<A, FoundersError> {
         let mut pause = PAUSE_MIN;
         loop {
-            let why: String = match self.try_call(method, request).await {
+            let error = match self.try_call(method, request).await {
                 Ok(response) => return Ok(response),
-                Err(error) => error.to_string().chars().take(200).collect(),
+                Err(error) => error,
             };
-            if REFUSALS.iter().any(|refusal| why.contains(refusal)) && why.starts_with("etcdserver")
-            {
+            let why: String = error.to_string().chars().take(200).collect();
+            if let Some(ServiceError::Refusal(_)) = error.downcast_ref() {
                 return Err(FoundersError::Refused(why));
             }
             let endpoint = self.endpoints[0].url.authority();
@@ -163,7 +187,7 @@ impl<'a> Client<'a> {
         let login = connection.send("Auth/Authenticate", &request);
         match within(self.config.request_timeout, login).await {
             Ok(AuthenticateResponse { token, .. }) => connection.token = Some(token),
-            Err(error) if error.to_string().contains("authentication is not enabled") => {}
+            Err(error) if matches!(error.downcast_ref(), Some(ServiceError::NoAuthentication)) => {}
             Err(error) => return Err(error),
         }
         Ok(connection)
@@ -213,7 +237,8 @@ impl Connection {
         if fields.get("grpc-status").is_none_or(|status| status != "0") {
             let text = fields.get("grpc-message").and_then(|text| text.to_str().ok());
             let text = text.map(|text| text.replace("%20", " ").replace("%3A", ":"));
-            return Err(text.unwrap_or_else(|| format!("it answers {}", head.status)).into());
+            let text = text.unwrap_or_else(|| format!("it answers {}", head.status));
+            return Err(ServiceError::decode(text).into());
         }
         Ok(A::decode(body.to_bytes().get(PREFIX_BYTES..).ok_or("the answer is empty")?)?)
     }
