@@ -88,5 +88,5 @@ pub use progress::{Progress, ProgressState};
 pub use raft::{Raft, Role};
 pub use reads::ReadState;
 #[doc(hidden)]
-pub use receipts::Part;
+pub use receipts::Stance;
 pub use write::Write;

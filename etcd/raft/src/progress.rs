@@ -8,7 +8,7 @@
 //!     └────────────────────────── the transfer ended ──────────────┘
 //! ```
 
-use crate::receipts::Part;
+use crate::receipts::Stance;
 use raftwire::MemberId;
 use std::collections::VecDeque;
 
@@ -48,7 +48,7 @@ pub struct Progress {
     /// The highest commit index on its way to the member.
     pub(crate) sent_commit: u64,
     pub(crate) inflights: Inflights,
-    pub(crate) part: Part,
+    pub(crate) stance: Stance,
     /// The last entry that the member has proposed while it was far away.
     pub(crate) awaited: u64,
 }

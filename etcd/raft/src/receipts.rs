@@ -28,10 +28,10 @@ use std::collections::VecDeque;
 /// How many of its reads a follower tries to confirm itself. The leader confirms each of them too.
 const READS_MAX: usize = 256;
 
-/// What a leader knows about the part that a follower takes in early commits.
+/// What a leader knows about whether a follower takes part in early commits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Part {
+pub enum Stance {
     /// The follower has not answered in this term. It gets no receipts.
     #[default]
     Unknown,
@@ -81,15 +81,15 @@ impl Receipts {
 
 /// The leader's side.
 impl Raft {
-    /// Tells a leader which part a follower takes in early commits, until the term ends.
+    /// Tells a leader the stance of a follower, until the term ends.
     #[doc(hidden)]
-    pub fn set_part(&mut self, follower: MemberId, part: Part) {
+    pub fn set_stance(&mut self, follower: MemberId, stance: Stance) {
         if let Some(peer) = self.led_position(follower) {
-            self.membership.members_mut()[peer].part = part;
+            self.membership.members_mut()[peer].stance = stance;
         }
     }
 
-    /// Lets a leader vouch for stored entries that a follower [waits](Part::Waits) for. Returns the last one.
+    /// Lets a leader vouch for stored entries that a follower [waits](Stance::Waits) for. Returns the last one.
     ///
     /// It stops before the first entry that is not committed and fails `may_be_early`. Call it after each write.
     #[doc(hidden)]
@@ -117,7 +117,7 @@ impl Raft {
     fn sends_receipts(&self) -> bool {
         // If the proposer dies, reads wait until another voter has its entries. That must not take a whole snapshot.
         let is_obstacle = |it: &Progress| {
-            it.part == Part::Refuses || (it.state == ProgressState::Snapshot && !it.is_learner)
+            it.stance == Stance::Refuses || (it.state == ProgressState::Snapshot && !it.is_learner)
         };
         self.role == Role::Leader
             && self.log.term(self.log.committed) == Some(self.term)
@@ -126,15 +126,16 @@ impl Raft {
 
     /// Returns whether the member that has asked for a read is this one, or takes part in early commits.
     pub(crate) fn knows_receipts(&self, reader: MemberId) -> bool {
-        let part = self.membership.member(reader).map(|it| it.part);
-        [NO_MEMBER, self.id()].contains(&reader) || matches!(part, Some(Part::Helps | Part::Waits))
+        let stance = self.membership.member(reader).map(|it| it.stance);
+        [NO_MEMBER, self.id()].contains(&reader)
+            || matches!(stance, Some(Stance::Helps | Stance::Waits))
     }
 
     /// Notes that a follower has proposed the last entries.
     pub(crate) fn note_proposer(&mut self, from: MemberId) {
         if let Some(peer) = self.membership.position(from) {
             let progress = &mut self.membership.members_mut()[peer];
-            if progress.part == Part::Waits {
+            if progress.stance == Stance::Waits {
                 progress.awaited = self.log.last().index;
             }
         }
@@ -142,7 +143,7 @@ impl Raft {
 
     /// Lets the other followers confirm a read at the reader, which saves the way back to this leader.
     pub(crate) fn share_read(&mut self, reader: MemberId, number: u64, entries: &Entries) {
-        let is_far = self.membership.member(reader).is_some_and(|it| it.part == Part::Waits);
+        let is_far = self.membership.member(reader).is_some_and(|it| it.stance == Stance::Waits);
         if is_far && self.sends_receipts() {
             let context = Bytes::copy_from_slice(&reader.0.to_be_bytes());
             self.broadcast_receipt(number, &context, Some((reader, entries)));
@@ -157,7 +158,7 @@ impl Raft {
     ) {
         self.each_peer(|raft, peer| {
             let progress = &raft.membership.members()[peer];
-            if progress.part == Part::Unknown {
+            if progress.stance == Stance::Unknown {
                 return;
             }
             let mut receipt = raft.receipt(progress.id, raft.receipts.vouched, read_number);

@@ -19,7 +19,7 @@ use crate::milestone::Milestone;
 use crate::state_machine::StateMachine;
 use raftwire::MemberId;
 use raftwire::raftpb::{Entry, Message, MessageType};
-use raftwire_raft::Part;
+use raftwire_raft::Stance;
 use std::time::Duration;
 
 /// A follower is near once it has answered this fast, until the term or a stream ends. A slow answer may only show load.
@@ -94,17 +94,17 @@ impl Distance {
         }
     }
 
-    /// Looks at an answer to this leader. Returns the part that the follower takes.
-    fn hear_answer(&mut self, answer: &Message) -> Part {
+    /// Looks at an answer to this leader. Returns the stance of the follower.
+    fn hear_answer(&mut self, answer: &Message) -> Stance {
         let known = self.followers.iter().position(|it| it.id == answer.from);
         let known = known.map(|position| self.followers.swap_remove(position));
         if answer.log_term == 0 {
-            return Part::Refuses;
+            return Stance::Refuses;
         }
         let sent_us = Some(answer.reject_hint).filter(|it| *it > 0);
         let follower = Follower { id: answer.from, sent_us, ..known.unwrap_or_default() };
         self.followers.push(follower);
-        if follower.is_far(self.setting) { Part::Waits } else { Part::Helps }
+        if follower.is_far(self.setting) { Stance::Waits } else { Stance::Helps }
     }
 }
 
@@ -124,7 +124,7 @@ impl<S: StateMachine> Member<S> {
             distance.heard = None;
         }
         if is_answer {
-            self.raft.set_part(message.from, distance.hear_answer(message));
+            self.raft.set_stance(message.from, distance.hear_answer(message));
         } else if is_from_raftwire(message) {
             let Message { from, reject_hint, reject, .. } = *message;
             distance.heard = Some(Heard { leader: from, sent_us: reject_hint, is_far: reject });
@@ -135,7 +135,7 @@ impl<S: StateMachine> Member<S> {
     pub(super) fn forget_distance(&mut self, peer: MemberId) {
         if let Some(position) = self.distance.followers.iter().position(|it| it.id == peer) {
             self.distance.followers.swap_remove(position);
-            self.raft.set_part(peer, Part::Unknown);
+            self.raft.set_stance(peer, Stance::Unknown);
         }
     }
 
@@ -160,8 +160,8 @@ impl<S: StateMachine> Member<S> {
 mod tests {
     use super::*;
 
-    /// Returns the part of a follower after answers that took these times.
-    fn part_after(setting: EarlyCommit, round_trips_us: &[u64]) -> Part {
+    /// Returns the stance of a follower after answers that took these times.
+    fn stance_after(setting: EarlyCommit, round_trips_us: &[u64]) -> Stance {
         let (mut distance, mut now) = (Distance::new(setting), Duration::ZERO);
         let answer = |reject_hint| Message { log_term: 1, reject_hint, ..Message::default() };
         for round_trip in round_trips_us {
@@ -174,10 +174,10 @@ mod tests {
 
     #[test]
     fn one_fast_answer_shows_that_a_follower_is_near() {
-        assert_eq!(part_after(EarlyCommit::Auto, &[2000; 9]), Part::Helps);
-        assert_eq!(part_after(EarlyCommit::Auto, &[2000; 10]), Part::Waits);
+        assert_eq!(stance_after(EarlyCommit::Auto, &[2000; 9]), Stance::Helps);
+        assert_eq!(stance_after(EarlyCommit::Auto, &[2000; 10]), Stance::Waits);
         let under_load = [&[9000; 20][..], &[300], &[9000; 20]].concat();
-        assert_eq!(part_after(EarlyCommit::Auto, &under_load), Part::Helps);
-        assert_eq!(part_after(EarlyCommit::Always, &[300]), Part::Waits);
+        assert_eq!(stance_after(EarlyCommit::Auto, &under_load), Stance::Helps);
+        assert_eq!(stance_after(EarlyCommit::Always, &[300]), Stance::Waits);
     }
 }

@@ -2,13 +2,13 @@
 
 use raftwire::MemberId;
 use raftwire::raftpb::{ConfChange, Dialect, Entry, EntryType, Message, MessageType, Wire};
-use raftwire_raft::Part;
+use raftwire_raft::Stance;
 use raftwire_testkit::group::Group;
 
 /// Returns a group in which each follower is far from the leader.
 fn far(voters: u64, learners: u64) -> Group {
     let mut group = Group::new(voters, learners);
-    (2..=voters + learners).for_each(|id| group.members[0].set_part(MemberId(id), Part::Waits));
+    (2..=voters + learners).for_each(|id| group.members[0].set_stance(MemberId(id), Stance::Waits));
     group
 }
 
@@ -53,7 +53,7 @@ fn a_follower_needs_the_entry_and_the_receipt_of_the_leader() {
 #[test]
 fn a_leader_vouches_for_nothing_beside_a_member_that_refuses() {
     let mut group = far(3, 1);
-    group.members[0].set_part(MemberId(4), Part::Refuses);
+    group.members[0].set_stance(MemberId(4), Stance::Refuses);
     assert_eq!(lead(&mut group, request(), |_| true), 0);
 }
 
@@ -94,7 +94,7 @@ fn a_read_waits_for_the_entries_that_the_leader_has_vouched_for() {
 fn a_reader_without_receipts_gets_only_a_committed_index() {
     let mut group = far(3, 0);
     assert_eq!(lead(&mut group, request(), |_| true), 1);
-    group.members[0].set_part(MemberId(3), Part::Refuses);
+    group.members[0].set_stance(MemberId(3), Stance::Refuses);
     group.members[2].read_index("read".into()).unwrap();
     group.run(|it| it.message_type != MessageType::APP_RESP);
     assert!(!group.members[2].has_reads());
