@@ -96,7 +96,7 @@ impl Pair {
         }
     }
 
-    /// Returns the fewest allocations for a round of each message. Buffers grow until they have their usual size.
+    /// Sends all messages 10 times, and returns the lowest allocation count. The first runs still grow the buffers.
     async fn steady_allocations(&self, groups: u64, messages: &[Message]) -> u64 {
         let mut allocations = u64::MAX;
         for _ in 0..10 {

@@ -60,7 +60,7 @@ impl Seeds {
         self.write("framed", name, &[&header, bytes].concat())
     }
 
-    /// Adds bytes of HTTP behind the two bytes of choices of their target.
+    /// Adds a seed for an HTTP target: two option bytes, followed by `bytes`.
     fn http(&self, target: &str, name: &str, choice: u8, bytes: impl AsRef<[u8]>) -> Result<()> {
         let bytes = bytes.as_ref();
         let choices = [choice, bytes.len() as u8];
@@ -82,7 +82,7 @@ fn parse(path: &Path) -> Result<Value> {
     Ok(serde_json::from_str(&fs::read_to_string(path)?)?)
 }
 
-/// Puts the length before a body, as in a stream.
+/// Prefixes a body with its length, as in a stream.
 fn framed(body: &[u8]) -> Vec<u8> {
     [&(body.len() as u64).to_be_bytes(), body].concat()
 }
@@ -418,7 +418,7 @@ fn responses(seeds: &Seeds) -> Result<()> {
     Ok(())
 }
 
-/// Adds a stream in bodies of every kind, behind the choices of the target `stream_receive`.
+/// Adds one `stream_receive` seed for each kind of HTTP body: the target's options, followed by the stream.
 fn received(seeds: &Seeds, name: &str, dialect: u8, is_message: bool, bytes: &[u8]) -> Result<()> {
     for (how, framing, body) in [
         ("whole", 0, chunked(bytes, bytes.len().max(1), "")),

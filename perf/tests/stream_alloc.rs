@@ -247,7 +247,7 @@ fn repeat(what: &str, expected: u64, follower: &mut FollowerProcess, round: impl
     }
 }
 
-/// Repeats a round of messages until it does not allocate, apart from rustls.
+/// Repeats a round of messages until a round makes no allocations except those of rustls.
 fn exchange_messages(number: usize, follower: &mut FollowerProcess) {
     let shape = &SHAPES[number];
     let (window, expected) = match number {

@@ -25,7 +25,7 @@ impl Env {
         Self { now, peak_of }
     }
 
-    /// Checks that `run` allocates at most `max` bytes at a time.
+    /// Checks that the peak memory use of `run` is at most `max` bytes.
     #[track_caller]
     pub(super) fn check_peak(&self, max: usize, run: impl FnOnce()) {
         let mut run = Some(run);

@@ -1,10 +1,10 @@
 //! Compressed streams, and compressed parts of snapshots.
 //!
-//! The input gives the sizes of pieces, and then bytes. Properties:
+//! The fuzz input is a list of sizes for splitting the data, followed by the data. The target checks these properties:
 //!
-//! - As packs, the bytes expand to 128 KiB for each pack at most, and the memory does not grow with them.
-//! - As a part, they expand to 256 KiB at most.
-//! - As the batches of a stream, they are unpacked unchanged: whole, byte by byte and in pieces.
+//! - Decoded as packs, the data expands to at most 128 KiB per pack. Memory use does not grow with the data.
+//! - Decoded as a snapshot part, the data expands to at most 256 KiB.
+//! - Packing and then unpacking returns the same data, whether the packs arrive whole, byte by byte or in pieces.
 
 use super::env::Env;
 use super::input::Input;

@@ -45,7 +45,7 @@ async fn within_patience(what: impl Future<Output = ()>) {
     assert!(waited.is_ok(), "it never ends");
 }
 
-/// Returns the settings of a transport with small blocks. It dials these sockets, the last first.
+/// Returns the config of a transport with small blocks. Its dialer returns `sockets` in reverse order.
 fn config(has_groups: bool, sockets: Vec<BoxSocket>) -> TransportConfig {
     let mut config = TransportConfig::new(ME, ClusterId(7));
     config.has_groups = has_groups;

@@ -108,7 +108,7 @@ fn parse(der: &[u8]) -> Option<Parsed> {
     Some(parsed)
 }
 
-/// Returns whether signatures of valid CAs lead from `own` to `root`. It ignores purposes, names and policies.
+/// Returns whether a chain of valid CAs links `own` to `root`. Ignores purposes, names and policies.
 fn leads_to(root: &Parsed, own: &Parsed, sent: &[Parsed]) -> bool {
     // `below` is the number of CAs under the issuer. The search reaches each one by its shortest chain.
     let has_issued = |issuer: &Parsed, child: &Parsed, below: u32| {
@@ -121,7 +121,7 @@ fn leads_to(root: &Parsed, own: &Parsed, sent: &[Parsed]) -> bool {
     let is_ca = |it: &Parsed| it.extensions.is_ca == Some(true);
     let (mut reached, mut left) = (VecDeque::from([(own, 0)]), Vec::from_iter(sent));
     while let Some((child, below)) = reached.pop_front() {
-        // Before version 3, a root cannot say that it is a CA.
+        // Certificates before X.509 version 3 have no CA flag.
         if has_issued(root, child, below) && (is_ca(root) || !root.is_version_3) {
             return true;
         }

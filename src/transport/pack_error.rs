@@ -12,9 +12,9 @@ pub enum PackError {
     Length,
     /// A compressed pack expands to more than 128 KiB.
     Expansion,
-    /// The frame of Zstandard has ended, although it lasts as long as the body.
+    /// The Zstandard frame has ended. It must stay open for the whole body.
     FrameEnded,
-    /// Zstandard has refused the bytes, with this text.
+    /// Zstandard rejected the data with this error message.
     Zstandard(&'static str),
     /// The body ends within a pack or within its message.
     Truncated,

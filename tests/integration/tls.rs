@@ -390,7 +390,7 @@ async fn tells_if_the_other_side_does_not_use_tls() {
 #[test]
 fn the_dates_and_hosts_of_a_file_can_be_read() {
     let authority = Authority::new();
-    // The two forms of a date meet in 2050.
+    // X.509 encodes dates as `UTCTime` until 2049, and as `GeneralizedTime` from 2050.
     for (begin, end) in [(1999, 2049), (2050, 9999)] {
         let (begin, end) = (date_time_ymd(begin, 1, 2), date_time_ymd(end, 12, 31));
         let set = |it: &mut CertificateParams| (it.not_before, it.not_after) = (begin, end);

@@ -1,12 +1,14 @@
-//! The notices of a commit whose answer openraft does not wait for.
+//! Sends commit notices without making openraft wait for the answer.
 //!
-//! openraft makes no call while another one is open. So a notice can [wait for the next append](Pace) only if its call
-//! returns a success at once. A task sends it if no append follows. With `Network::with_pipelined_notices`, the call also
-//! returns at once for a notice or a heartbeat that leaves now. The next append then does not wait for that round trip.
+//! A commit notice is a request without entries that tells a follower the new commit index.
 //!
-//! openraft takes such a success as an answer of the node, for its metric `millis_since_quorum_ack`. So the adapter returns
-//! it only soon after a real answer. It commits nothing, because it repeats the log id of that answer. It confirms no read,
-//! because a linearizable read makes a new client, which has had no answer.
+//! openraft makes only one call to a node at a time. So a notice can [wait for the next append](Pace) only if its call
+//! returns success immediately. A task sends the notice if no append follows. With `Network::with_pipelined_notices`, the call
+//! also returns early for a notice or heartbeat that is sent immediately. The next append then does not wait for that round trip.
+//!
+//! openraft counts an early success as an answer from the node, in its metric `millis_since_quorum_ack`. So the adapter returns
+//! early only shortly after a real answer. An early success commits nothing, because it repeats the log id of that answer.
+//! It confirms no read, because a linearizable read creates a new client, which has not received an answer yet.
 
 use crate::appends::without_entries;
 use crate::types::RaftTypes;
@@ -21,7 +23,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 /// A notice waits only if a call that began within this time has succeeded. It is less with a short `heartbeat_interval`.
-/// For pipelined notices it is that whole interval.
+/// With pipelined notices, the limit is the whole `heartbeat_interval`.
 const ANSWER_AGE_MAX: Duration = Duration::from_millis(2);
 
 /// The notices to one node.
@@ -120,7 +122,7 @@ impl<C: RaftTypes> Notices<C> {
         Some(())
     }
 
-    /// Each later request has the commit index of the waiting notice, or a higher one.
+    /// Drops the waiting notice. Every later request carries the same or a higher commit index.
     fn discard_waiting(&self) {
         self.waiting.iter().for_each(|waiting| lock(waiting).notice = None);
     }

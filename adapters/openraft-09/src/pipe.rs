@@ -5,7 +5,7 @@ use std::io::{self, Cursor, Read};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::mpsc;
 
-/// The transport reads as much at once.
+/// The size of one piece of snapshot data. It matches the transport's read size.
 const PIECE_BYTES: usize = 256 << 10;
 const WAITING_PIECES_MAX: usize = 2;
 

@@ -19,7 +19,7 @@ use std::sync::{Mutex, PoisonError};
 use tokio::io::{AsyncRead, AsyncSeek, AsyncSeekExt, AsyncWrite};
 use tokio::runtime::Handle;
 
-/// The adapters of the release b50fa996 and earlier hold a chunk in memory, and refuse a longer one.
+/// The largest chunk that adapters up to release b50fa996 accept. They hold each chunk in memory.
 const CHUNK_BYTES_MAX: u64 = 64 << 20;
 
 /// The values of the field `commit` of a request. Its `index` is the offset of a chunk.
@@ -27,10 +27,10 @@ const WHOLE: u64 = 0;
 const CHUNK: u64 = 1;
 const LAST_CHUNK: u64 = 2;
 
-/// The field `commit` of an answer, if the node takes chunks of any length.
+/// The value of `commit` in the answer of a node that accepts chunks of any length.
 pub(crate) const ANY_LENGTH: u64 = 1;
 
-/// The id of the last snapshot, and how many of its bytes raft has.
+/// The id of the last snapshot, and how many of its bytes were passed to raft.
 pub(crate) type Received = Mutex<(String, u64)>;
 
 /// Sends a snapshot that the receiver passes to `Raft::install_snapshot`, in chunks of its `snapshot_max_chunk_size`.
@@ -108,7 +108,7 @@ impl<C> Snapshots<C> for Chunks
 where
     C: RaftTypes<SnapshotData: AsyncRead + AsyncWrite + AsyncSeek + Unpin>,
 {
-    /// openraft's own loop waits for each chunk, and gives it a fixed time whatever the speed of the link.
+    /// Replaces openraft's send loop, which waits for each chunk with a fixed timeout that ignores the link speed.
     async fn send(
         client: &Client<C, Self>,
         vote: Vote<C::NodeId>,
@@ -155,8 +155,8 @@ where
             let data = Vec::receive(&mut (&mut *reader).take(size))?;
             let (end, is_last) =
                 (offset.saturating_add(data.len() as u64), (data.len() as u64) < size);
-            // openraft seeks to any offset. A snapshot in memory would then grow to that size, or have a gap. An abandoned
-            // transfer may still run beside the next one, so the lock is held until raft has the piece.
+            // Check the offset, because openraft seeks to any offset. A snapshot in memory would grow to that size, or have a gap.
+            // An abandoned transfer may still run concurrently with the next one. So hold the lock until raft has received the piece.
             let mut received = received.lock().unwrap_or_else(PoisonError::into_inner);
             if offset > 0 && (received.0 != meta.snapshot_id || offset > received.1) {
                 return Ok(None);

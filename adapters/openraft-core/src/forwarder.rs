@@ -3,8 +3,8 @@
 //! The leader encodes and decodes its own commands too. So no command enters the log that the followers cannot decode. Such an
 //! entry would stop the replication for good. The format may also refuse a command that would arrive changed.
 //!
-//! A call allocates, so the leader passes its own command directly to its raft. If that is not possible, it calls itself as
-//! any other node does. So the limits and the errors are the same on all nodes.
+//! A remote call allocates, so the leader passes its own commands directly to its raft. If that is not possible, the leader
+//! calls itself like any other node. So the limits and the errors are the same on all nodes.
 
 use crate::error::Error;
 use crate::format::{BoxError, Coder};

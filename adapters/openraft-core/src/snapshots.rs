@@ -17,7 +17,7 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 
 impl<R: Release> Target<R> {
     /// Sends a snapshot or a chunk of one. Returns what `read` finds in the answer, which the node sends once it has
-    /// installed or refused the data. Dropping the future cancels the transfer. So does an answer that `is_refusal`.
+    /// installed or refused the data. The transfer is cancelled if the future is dropped, or if `is_refusal` is true for an answer.
     pub async fn send_snapshot<T>(
         &self,
         mut request: Message,

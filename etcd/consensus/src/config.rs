@@ -168,15 +168,17 @@ impl Default for StartOptions {
     }
 }
 
-/// When a follower counts the quorum for its own proposals. The leader's setting decides, but one member can turn it off.
+/// When a follower commits its own proposals early, by counting the quorum itself.
+///
+/// The leader's setting applies, but a single member with `Off` disables early commits for the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum EarlyCommit {
-    /// No member of the cluster does.
+    /// Early commits are disabled for the whole cluster.
     Off,
-    /// A follower does if it is far from the leader.
+    /// A follower commits early if it is far from the leader.
     Auto,
-    /// Each follower does.
+    /// Every follower commits early, whatever its distance from the leader.
     Always,
 }
 

@@ -17,7 +17,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
-/// A call names its method by a whole path, or like `KV/Put` if it is in the package `etcdserverpb`.
+/// A method is named by its full path. Methods of the package `etcdserverpb` also have a short form, such as `KV/Put`.
 #[derive(Clone, Debug)]
 pub struct Client {
     channel: Channel,
@@ -65,7 +65,7 @@ impl Client {
         self.try_open(path, stream::iter(requests).chain(stream::pending())).await.unwrap()
     }
 
-    /// Opens a stream. The client closes its half after the last request.
+    /// Opens a bidirectional stream. The client closes its sending side when `requests` ends.
     pub async fn try_open<Q: Message + 'static, A: Message + Default + 'static>(
         &self,
         path: &'static str,

@@ -1,6 +1,6 @@
 //! Reads the versions of all keys from the file, on several threads.
 //!
-//! The threads take the parts of the file in rotation. The caller gets their results in the order of the parts.
+//! The threads read the parts of the file round-robin. The caller gets the results in file order.
 
 use crate::error::Error;
 use crate::index::{Latest, Version};

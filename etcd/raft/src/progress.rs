@@ -49,7 +49,7 @@ pub struct Progress {
     pub(crate) sent_commit: u64,
     pub(crate) inflights: Inflights,
     pub(crate) stance: Stance,
-    /// The last entry that the member has proposed while it was far away.
+    /// The index of the last entry that the member proposed while it was far from the leader.
     pub(crate) awaited: u64,
 }
 

@@ -120,7 +120,8 @@ impl Raft {
         let index = self.last_visible();
         // Before its first commit, a leader does not know which entries are committed.
         let is_new = self.log.term(self.log.committed) != Some(self.term);
-        // etcd would wait for ever for an entry that is lost with this leader.
+        // The entry at `index` may be lost with this leader, and an etcd member would then wait forever.
+        // So a reader that does not support receipts gets only a committed index.
         if is_new || (index > self.log.committed && !self.knows_receipts(request.from)) {
             if self.reads.held.len() < HELD_MAX {
                 self.reads.held.push(request);

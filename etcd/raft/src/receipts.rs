@@ -8,7 +8,7 @@
 //! The leader *vouches* for an entry by sending its own receipt. No follower commits beyond that, so the leader
 //! knows which entries a client may have seen. `docs/design.md` has the argument for safety.
 //!
-//! A receipt is a `MsgHeartbeatResp` to a member that does not lead, which any other raft ignores:
+//! A receipt is a `MsgHeartbeatResp` sent to a follower. Other raft implementations ignore such a message.
 //!
 //! | field | from the leader | from a follower |
 //! |---|---|---|
@@ -25,7 +25,9 @@ use raftwire::MemberId;
 use raftwire::raftpb::{Entries, Entry, EntryType, Message, MessageType};
 use std::collections::VecDeque;
 
-/// How many of its reads a follower tries to confirm itself. The leader confirms each of them too.
+/// The maximum number of pending reads that a follower tries to confirm itself.
+///
+/// The leader also confirms each read, so the follower may drop the oldest ones.
 const READS_MAX: usize = 256;
 
 /// What a leader knows about whether a follower takes part in early commits.
@@ -35,11 +37,11 @@ pub enum Stance {
     /// The follower has not answered in this term. It gets no receipts.
     #[default]
     Unknown,
-    /// The follower does not know receipts, or has them turned off. Then no member gets any.
+    /// The follower does not support receipts, or has disabled them. The leader then sends no receipts to any member.
     Refuses,
     /// The follower gets and sends receipts.
     Helps,
-    /// The follower is far away, so its proposals and reads cause receipts.
+    /// The follower is far from the leader. The leader sends receipts for this follower's proposals and reads.
     Waits,
 }
 
@@ -48,19 +50,19 @@ pub enum Stance {
 pub(crate) struct Receipts {
     /// The last entry that this leader has vouched for.
     pub(crate) vouched: u64,
-    /// What this follower knows of other members.
+    /// The receipts that this follower has exchanged with each other member.
     others: Vec<Other>,
-    /// The reads of this follower that wait for receipts, each with its number.
+    /// The reads of this follower that wait for receipts, each with the number that the leader assigned.
     reads: VecDeque<(u64, ReadState)>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Other {
     id: MemberId,
-    /// The highest index and the highest number of a read in its receipts.
+    /// The highest log index and the highest read number in the receipts from this member.
     stored: u64,
     read: u64,
-    /// The index for which it needs a receipt, and the highest one that it has got.
+    /// The index for which this member needs a receipt, and the highest index that needs no further receipt.
     needed: u64,
     sent: u64,
 }
@@ -81,7 +83,7 @@ impl Receipts {
 
 /// The leader's side.
 impl Raft {
-    /// Tells a leader the stance of a follower, until the term ends.
+    /// Sets the stance of a follower on the leader. The stance is reset when the term ends.
     #[doc(hidden)]
     pub fn set_stance(&mut self, follower: MemberId, stance: Stance) {
         if let Some(peer) = self.led_position(follower) {
@@ -89,9 +91,10 @@ impl Raft {
         }
     }
 
-    /// Lets a leader vouch for stored entries that a follower [waits](Stance::Waits) for. Returns the last one.
+    /// Vouches, as the leader, for stored entries that a follower [waits](Stance::Waits) for.
     ///
-    /// It stops before the first entry that is not committed and fails `may_be_early`. Call it after each write.
+    /// Returns the index of the last newly vouched entry. Stops before the first uncommitted entry
+    /// that is a membership change or that `may_be_early` rejects. Call this after each write.
     #[doc(hidden)]
     pub fn vouch(&mut self, may_be_early: impl Fn(&Entry) -> bool) -> Option<u64> {
         let known = self.last_visible();
@@ -109,13 +112,16 @@ impl Raft {
         Some(self.receipts.vouched)
     }
 
-    /// Returns the last entry that any client may have seen, if this member leads and has committed in its term.
+    /// Returns the index of the last entry that any client may have seen.
+    ///
+    /// The result is valid only on a leader that has committed an entry in its term.
     pub(crate) fn last_visible(&self) -> u64 {
         self.log.committed.max(self.receipts.vouched)
     }
 
     fn sends_receipts(&self) -> bool {
-        // If the proposer dies, reads wait until another voter has its entries. That must not take a whole snapshot.
+        // If the proposer dies, reads wait until another voter has the proposer's entries.
+        // That would take too long if the voter is still receiving a snapshot.
         let is_obstacle = |it: &Progress| {
             it.stance == Stance::Refuses || (it.state == ProgressState::Snapshot && !it.is_learner)
         };
@@ -124,14 +130,14 @@ impl Raft {
             && !self.membership.members().iter().any(is_obstacle)
     }
 
-    /// Returns whether the member that has asked for a read is this one, or takes part in early commits.
+    /// Returns whether `reader` is this member, or takes part in early commits.
     pub(crate) fn knows_receipts(&self, reader: MemberId) -> bool {
         let stance = self.membership.member(reader).map(|it| it.stance);
         [NO_MEMBER, self.id()].contains(&reader)
             || matches!(stance, Some(Stance::Helps | Stance::Waits))
     }
 
-    /// Notes that a follower has proposed the last entries.
+    /// Records that a far follower has proposed the newest entries, and waits for receipts.
     pub(crate) fn note_proposer(&mut self, from: MemberId) {
         if let Some(peer) = self.membership.position(from) {
             let progress = &mut self.membership.members_mut()[peer];
@@ -141,7 +147,9 @@ impl Raft {
         }
     }
 
-    /// Lets the other followers confirm a read at the reader, which saves the way back to this leader.
+    /// Asks the other followers to send their confirmation of a read directly to the reader.
+    ///
+    /// This saves the detour through the leader.
     pub(crate) fn share_read(&mut self, reader: MemberId, number: u64, entries: &Entries) {
         let is_far = self.membership.member(reader).is_some_and(|it| it.stance == Stance::Waits);
         if is_far && self.sends_receipts() {
@@ -197,7 +205,7 @@ impl Raft {
         self.use_receipts();
     }
 
-    /// Notes that a member needs a receipt for `index`, and confirms its read at once.
+    /// Records that member `id` needs a receipt for `index`. Confirms that member's read at once, if there is one.
     fn help(&mut self, id: MemberId, index: u64, read_number: u64) {
         let is_other = id != self.id() && id != self.leader && self.membership.member(id).is_some();
         if !is_other || !self.membership.is_voter(self.id()) {
@@ -212,7 +220,7 @@ impl Raft {
         }
     }
 
-    /// Sends the receipts that others need, and counts those that this follower has got.
+    /// Sends the receipts that other members need. Then commits entries and confirms reads from received receipts.
     pub(crate) fn use_receipts(&mut self) {
         if self.receipts.others.is_empty() || self.role != Role::Follower {
             return;
@@ -226,16 +234,16 @@ impl Raft {
                 self.send(self.receipt(to, stored, 0));
             }
         }
-        // Otherwise this member would count the voters of an older configuration.
+        // Count only if all membership changes are applied. Otherwise the set of voters could be outdated.
         if self.log.last_change <= self.log.applied {
             self.commit_early(stored);
             self.confirm_own_reads(stored);
         }
     }
 
-    /// Returns the last stored entry if the leader of this term has written it, and otherwise 0.
+    /// Returns the index of the last stored entry if that entry is from the current term, and otherwise 0.
     ///
-    /// The log is then equal to the leader's up to this index.
+    /// Up to the returned index, this member's log equals the leader's log.
     fn last_stored_in_term(&self) -> u64 {
         let index = self.log.persisted;
         if self.log.term(index) == Some(self.term) { index } else { 0 }
@@ -252,7 +260,7 @@ impl Raft {
     fn confirm_own_reads(&mut self, stored: u64) {
         let of = |id| if id == self.id() { u64::MAX } else { self.receipts.get(id).read };
         let confirmed = self.membership.quorum_index(of);
-        // A log that ends before the read's index may lack changes of members.
+        // Wait until the log reaches the read index. A shorter log may lack membership changes.
         let is_done =
             |(number, read): &(u64, ReadState)| *number <= confirmed && read.index <= stored;
         while self.receipts.reads.front().is_some_and(is_done) {

@@ -1,16 +1,19 @@
 //! Checks the rule for early commits in all states of small clusters, and that each of its guards is needed.
 //!
-//! The model has no messages. What a member has said in a term only grows, so a late message is any smaller value.
-//! A member's log is its durable one. A leader sends entries before it has stored them, and a crash ends its term.
-//! An election is one step, because a voter takes no entries of older terms. Clocks and transfers only decide when one begins.
+//! The model has no messages. The indexes that a member reports only grow within a term,
+//! so a delayed message is the same as a smaller index.
+//! A member's log contains only durable entries. A leader may send entries before it has stored them.
+//! A leader's crash ends its term.
+//! An election is one atomic step, because a voter rejects entries of older terms.
+//! Clocks and leadership transfers are not modelled, because they only decide when an election begins.
 
 use stateright::{Checker, Model, Property};
 
-/// The members are 0 to 4.
+/// Members are numbered from 0 to 4.
 const MEMBERS_MAX: usize = 5;
 const TERMS_MAX: usize = 4;
 
-/// A guard of the rule. `docs/design.md` has the same list.
+/// A safety condition of early commits. `docs/design.md` lists the same guards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Guard {
     LeaderHasStored,
@@ -26,15 +29,15 @@ enum Guard {
 #[derive(Clone, Copy, Debug)]
 struct Cluster {
     members: usize,
-    /// The voters at the start and after each change, as bits.
+    /// The voters at the start and after each membership change, as bit masks.
     voters: &'static [u8],
     terms: usize,
-    /// How many requests a log may have.
+    /// The maximum number of client requests in a log.
     requests: usize,
     without: Option<Guard>,
 }
 
-/// Each entry is a byte, from the lowest one on. It has its term in the low bits.
+/// A log with one byte per entry, starting at the lowest byte. The low 4 bits of an entry are its term.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Log(u64);
 
@@ -62,7 +65,7 @@ impl Log {
         (self.0 & u64::from_le_bytes([kind; 8])).count_ones() as usize
     }
 
-    /// Returns for how many entries the logs are equal.
+    /// Returns the length of the common prefix of the two logs.
     fn common(self, other: Self) -> usize {
         ((self.0 ^ other.0).trailing_zeros() as usize / 8).min(self.len()).min(other.len())
     }
@@ -72,14 +75,14 @@ impl Log {
     }
 }
 
-/// What a leader has in memory, and what the members have said in its term.
+/// One term: the leader's in-memory state, and the last index that each member has stored in this term.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Term {
     leader: usize,
     log: Log,
     committed: usize,
     vouched: usize,
-    /// How many changes the leader has applied.
+    /// How many membership changes the leader has applied.
     changes: usize,
     stored: [usize; MEMBERS_MAX],
 }
@@ -87,11 +90,11 @@ struct Term {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct State {
     last_term: usize,
-    /// From 1 on.
+    /// Indexed by term. Index 0 is unused.
     terms: [Term; TERMS_MAX + 1],
     /// The term and the log of each member.
     members: [(usize, Log); MEMBERS_MAX],
-    /// The entries that any member may have answered.
+    /// The entries that some member may have acknowledged to a client.
     answered: Log,
     has_conflict: bool,
 }
@@ -122,7 +125,7 @@ impl Cluster {
     fn elections(&self, state: &State, leader: usize, steps: &mut Vec<Step>) {
         let log = state.members[leader].1;
         let willing = self.those(|voter| state.members[voter].1.rank() <= log.rank());
-        // A member knows that all changes but the last one in its log are committed.
+        // A member knows that all membership changes in its log are committed, except perhaps the last one.
         let committed = log.first(log.common(state.answered)).count(CHANGE);
         for changes in log.count(CHANGE).saturating_sub(1)..=committed {
             let all = self.voters[changes];
@@ -135,7 +138,7 @@ impl Cluster {
 
     fn leader_steps(&self, term: usize, it: &Term, steps: &mut Vec<Step>) {
         let changes = it.log.count(CHANGE);
-        // The last leader shows what has survived. It needs no entries of its own, apart from its first.
+        // The leader of the last term only serves to check which entries survived. It appends only its initial empty entry.
         let is_last = term == self.terms;
         if !is_last && it.log.count(REQUEST) < self.requests {
             steps.push(Step::Propose { term, kind: REQUEST });
@@ -187,7 +190,7 @@ impl Cluster {
             && applied.any(|changes| is_current(changes) && is_quorum(changes))
     }
 
-    /// Adds all entries that a member may have committed by now.
+    /// Extends `state.answered` with all entries that some member may have committed by now.
     fn answer(&self, state: &mut State) {
         for member in 0..self.members {
             let it = state.terms[state.members[member].0];
@@ -200,7 +203,9 @@ impl Cluster {
         }
     }
 
-    /// Returns whether each leader that a quorum could confirm now would let a read wait for all answered entries.
+    /// Returns whether a read would see all answered entries.
+    ///
+    /// Checks the read index of each leader that a quorum could still confirm.
     fn reads_are_fresh(&self, state: &State) -> bool {
         (1..=state.last_term).all(|term| {
             let it = &state.terms[term];
@@ -266,7 +271,7 @@ impl Model for Cluster {
             Step::Vouch { term, index } => terms[term].vouched = index,
         }
         self.answer(&mut state);
-        // States are equal if they differ only in terms that all members have left.
+        // Clear the terms that all members have left, so that states that differ only in those terms are equal.
         let oldest = state.members[..self.members].iter().map(|it| it.0).min().unwrap_or(0);
         state.terms[..oldest].fill(Term::default());
         Some(state)
@@ -294,7 +299,7 @@ const THREE: Cluster =
 const THREE_TERMS: Cluster = Cluster { terms: 3, requests: 1, ..THREE };
 const LEARNER: Cluster = Cluster { members: 4, requests: 1, ..THREE };
 const FIVE: Cluster = Cluster { members: 5, voters: &[0b11111], ..LEARNER };
-/// A learner gets a vote, and then another voter leaves.
+/// A learner is promoted to a voter, and then another voter is removed.
 const CHANGES: Cluster = Cluster { voters: &[0b0111, 0b1111, 0b1101], ..LEARNER };
 /// The second leader may inherit a change that is not committed.
 const INHERITED: Cluster = Cluster { voters: &[0b111, 0b101], ..THREE_TERMS };

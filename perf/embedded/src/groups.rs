@@ -14,7 +14,9 @@ use tokio::sync::Notify;
 
 use super::node::{Node, Outcome, streams_open, value};
 
-/// The groups send with this stride, so that neighbours in memory do not follow each other.
+/// The step from one sending group to the next, modulo the number of groups.
+///
+/// A large step keeps consecutive messages from using groups that are adjacent in memory.
 const STRIDE: u64 = 1_000_003;
 
 pub(super) struct End(Arc<Shared>);

@@ -63,7 +63,7 @@ pub(super) fn read<T: Flat>(socket: OwnedReadHalf) -> BoxStream<'static, T> {
     stream::unfold((Received::default(), socket), next).boxed()
 }
 
-/// A connection on which requests and answers alternate, in postcard.
+/// A connection that alternates between a request and its answer, both encoded with postcard.
 pub(super) struct Typed {
     socket: Counted,
     received: Received,

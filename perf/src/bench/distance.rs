@@ -1,4 +1,4 @@
-//! The round trip and the bandwidth between members: their options, and their figures in a row.
+//! Options and report figures for the simulated round trip and bandwidth between members.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::report::row::{RELAYED, RELAYED_PER_BYTE, ROUND_TRIPS, Row};
 use super::trial::{Trial, time};
 
-/// With a longer round trip, the default election timeout of 1 s may elect no leader.
+/// With a longer round trip, elections may never succeed within the default timeout of 1 s.
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(300);
 
 /// A trial lasts this many round trips, and at least [`TRIAL_TIME_MIN`].
@@ -27,12 +27,12 @@ pub(crate) struct Distance {
     pub(crate) bits_per_s: Option<u64>,
 }
 
-/// The bytes of one trial.
+/// The byte counts of one trial.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Traffic {
-    /// Between all members, in both directions.
+    /// The bytes sent between all members, in both directions.
     pub(crate) relayed_bytes: u64,
-    /// Of all values that were written.
+    /// The total size of all written values.
     pub(crate) value_bytes: u64,
 }
 
@@ -51,7 +51,7 @@ impl Distance {
         (repetitions, if self.is_loopback() { length } else { length.max(least) })
     }
 
-    /// Adds the latency in round trips, and the bytes between the members.
+    /// Adds to `row` the latency, counted in round trips, and the bytes sent between the members.
     pub(crate) fn set_figures(
         self,
         row: &mut Row,
@@ -71,7 +71,9 @@ impl Distance {
         row.set(&RELAYED_PER_BYTE, (values > 0.0).then_some(relayed / values));
     }
 
-    /// Adds the distance to a row and to its input, so that no reader takes it for a row on loopback.
+    /// Records the distance in a row and in its `input` label.
+    ///
+    /// This keeps readers from mistaking the row for a loopback measurement.
     pub(crate) fn mark(self, mut row: Row) -> Row {
         if let Some(us) = self.round_trip_us {
             row.input += &format!(", {}ms round trip", us as f64 / 1e3);

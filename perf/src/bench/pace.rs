@@ -61,7 +61,7 @@ pub(crate) fn latencies() -> Histogram<u64> {
     histogram.unwrap_or_else(|_| unreachable!("the bounds are valid"))
 }
 
-/// Adds a time to a histogram of nanoseconds.
+/// Records a duration in a histogram, in nanoseconds.
 #[inline]
 pub(crate) fn record(histogram: &mut Histogram<u64>, time: Duration) {
     histogram.saturating_record(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));

@@ -87,7 +87,7 @@ struct Failure {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Nothing {}
 
-/// The cluster in the request `start`. Any id will do, but all processes must have the same.
+/// The cluster id in the `start` request. Any id works, but all processes must use the same one.
 pub(crate) const CLUSTER: &str = "cdf818194e3a8c32";
 
 impl Process {

@@ -1,9 +1,10 @@
 //! TCP relays that put a [`Distance`] between the members of a cluster.
 //!
-//! They run on a thread of this command, so their CPU time is not that of a contender.
+//! The relays run on a thread of this command, so their CPU time is not counted for any contender.
 //!
-//! A relay cannot tell which member has dialled it, and contenders differ in who dials. So a bandwidth
-//! for each relay would favour some of them. Instead, all connections of a cluster share one link.
+//! All connections of a cluster share one simulated link and its bandwidth. A separate limit per
+//! relay would favour some contenders: they differ in which member opens a connection, and a relay
+//! cannot tell which member has connected to it.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -22,19 +23,25 @@ use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 use super::distance::Distance;
 use super::pace::Alarm;
 
-/// What one direction of a connection may have on its way. Linux's largest send buffer has this size by default.
+/// The maximum bytes in flight in one direction of a connection.
+///
+/// This is the default maximum size of a TCP send buffer on Linux.
 const WINDOW_BYTES: usize = 4 << 20;
-/// What a piece costs of the window, beyond its bytes.
+/// Each piece uses this many bytes of the window in addition to its payload.
 const OVERHEAD_BYTES: usize = 128;
 
-/// A piece occupies the link for 1 ms, within these limits. So a large message delays others only briefly.
+/// The size limits of a piece. Within them, the maximum size is what the link sends in 1 ms.
+///
+/// A large message therefore delays other messages only briefly.
 const PIECE_BYTES_MIN: usize = 1500;
 const PIECE_BYTES_MAX: usize = 64 << 10;
 
-/// The link is booked this far ahead, so that it is not idle if the thread wakes late.
+/// Senders reserve the link this far in advance, so that it stays busy if the thread wakes late.
 const BOOKED_AHEAD: Duration = Duration::from_millis(2);
 
-/// The round trip that a bypass keeps. After one faster heartbeat, a member of raftwire would take its follower for near.
+/// The maximum round trip while the relays are bypassed, in microseconds.
+///
+/// After a single faster heartbeat, a raftwire leader would treat its follower as nearby.
 const BYPASS_US: u64 = 2000;
 
 /// The relays of one cluster. Dropping them closes their connections.
@@ -49,17 +56,17 @@ struct Shared {
     distance: Distance,
     is_bypassed: AtomicBool,
     bytes: AtomicU64,
-    /// When the link is free again. The lock is fair, so the connections take turns.
+    /// The time at which the link is free again. The lock is fair, so the connections take turns.
     link: Mutex<(Instant, Alarm)>,
-    /// The pieces of all connections are due in the order in which they were sent, so one timer serves all.
+    /// The delivery queue of all connections. Pieces are due in send order, so one timer is enough.
     wire: UnboundedSender<(Instant, Piece, UnboundedSender<Piece>)>,
 }
 
-/// Some bytes, and their share of the window.
+/// The bytes of one read, and the permit for the window space that they use.
 type Piece = (Vec<u8>, OwnedSemaphorePermit);
 
 impl Relays {
-    /// Starts the thread. Loopback needs no relays.
+    /// Starts the relay thread. Returns `None` for loopback, which needs no relays.
     pub(crate) fn start(distance: Distance) -> io::Result<Option<Self>> {
         if distance.is_loopback() {
             return Ok(None);
@@ -102,7 +109,9 @@ impl Relays {
         Ok(())
     }
 
-    /// Turns the limit and most of the delay off or on. Work that is not measured need not wait for them.
+    /// While `is_bypassed` is true, the relays skip the bandwidth limit and most of the delay.
+    ///
+    /// This speeds up work that is not measured.
     pub(crate) fn bypass(&self, is_bypassed: bool) {
         self.shared.is_bypassed.store(is_bypassed, Relaxed);
     }
@@ -113,7 +122,7 @@ impl Relays {
     }
 }
 
-/// Opens the port of a relay whose member has no address yet.
+/// Binds the port of a relay. The address of its member need not be known yet.
 pub(crate) fn listen() -> io::Result<(TcpListener, SocketAddr)> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     listener.local_addr().map(|address| (listener, address))
@@ -140,13 +149,13 @@ impl Shared {
         member.set_nodelay(true)?;
         let ((from_dialler, to_dialler), (from_member, to_member)) =
             (dialler.split(), member.split());
-        // If one direction fails, the other one still delivers what is on its way.
+        // If one direction fails, the other direction still delivers its bytes in flight.
         let (there, back) =
             tokio::join!(self.carry(from_dialler, to_member), self.carry(from_member, to_dialler));
         there.and(back)
     }
 
-    /// Carries one direction of a connection until it ends.
+    /// Forwards one direction of a connection until that direction is closed.
     async fn carry(&self, from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> io::Result<()> {
         let (sender, mut arrived) = unbounded_channel::<Piece>();
         let write = async {
@@ -164,7 +173,7 @@ impl Shared {
             vec![0; per_ms.unwrap_or(usize::MAX).clamp(PIECE_BYTES_MIN, PIECE_BYTES_MAX)];
         let window = Arc::new(Semaphore::new(WINDOW_BYTES));
         loop {
-            // The end of a connection travels as an empty piece, also after a reset.
+            // An empty piece signals the end of the stream. A reset is treated as an end too.
             let count = from.read(&mut buffer).await.unwrap_or(0);
             self.bytes.fetch_add(count as u64, Relaxed);
             let cost = u32::try_from(count + OVERHEAD_BYTES).map_err(io::Error::other)?;
@@ -177,7 +186,7 @@ impl Shared {
         }
     }
 
-    /// Waits for a turn on the link. Returns when the last of these bytes arrives.
+    /// Waits for the link and reserves it for `bytes`. Returns the arrival time of the last byte.
     async fn book(&self, bytes: u64) -> io::Result<Instant> {
         let distance = self.distance();
         let one_way = distance.round_trip() / 2;

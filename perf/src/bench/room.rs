@@ -97,7 +97,7 @@ fn used_bytes(path: &Path) -> u64 {
     entries.map(bytes).sum()
 }
 
-/// The clusters that alternate under one load, within a budget of bytes.
+/// The clusters that are measured alternately under one load. Their files share a size budget.
 ///
 /// A cluster keeps running between its trials, because a new cluster must first fill its buffer pools. But its files grow
 /// with each trial. If the next trial might exceed the budget, this type stops the largest cluster and deletes its files.
@@ -136,7 +136,9 @@ impl<C> Clusters<C> {
         })
     }
 
-    /// Calls `trial` with the cluster at index `at`. If that cluster is not running, `found` starts it first.
+    /// Calls `trial` with the cluster at index `at`.
+    ///
+    /// If that cluster is not running, this method first calls the closure `found` to create it.
     pub(crate) fn with<T>(
         &mut self,
         at: usize,
@@ -219,7 +221,7 @@ mod tests {
         assert_eq!(free_memory_bytes(|_| None), u64::MAX);
     }
 
-    /// Gives 30 trials to three clusters, which begin with two files and add one in each trial.
+    /// Runs 30 trials in total on three clusters. A cluster starts with two files, and each trial adds one.
     ///
     /// Returns the number of foundings, and the most files that existed at once.
     fn run_trials(budget_files: u64) -> (u32, u64) {
@@ -263,7 +265,7 @@ mod tests {
             let (foundings, peak) = run_trials(budget);
             assert!(foundings > 3 && peak <= budget, "{foundings} foundings, {peak} of {budget}");
         }
-        // One cluster always gets its trial.
+        // A trial runs even with a budget of 0. Each trial then creates a new cluster.
         assert_eq!(run_trials(0).0, 30);
     }
 }

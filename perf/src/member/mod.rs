@@ -62,7 +62,9 @@ impl Member {
         Self::founders_behind(Ok, count, folder, scheme, more)
     }
 
-    /// Like [`founders`](Self::founders), but peers dial the address that `relay` returns for a member's own.
+    /// Like [`founders`](Self::founders), but peers reach each member through a relay.
+    ///
+    /// `relay` maps the peer address of a member to the address of its relay.
     pub(crate) fn founders_behind(
         relay: impl Fn(SocketAddr) -> io::Result<SocketAddr>,
         count: u64,

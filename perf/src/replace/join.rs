@@ -98,7 +98,7 @@ pub(super) async fn measure(
         ));
         let (mut figures, mut number) = ([Vec::new(), Vec::new()], 1);
         for round in 0..usize::from(options.rounds) {
-            // Each program is first in every other round.
+            // The two programs take turns at going first.
             for at in [round % 2, 1 - round % 2] {
                 let program = [&programs.etcd, &programs.raftwire][at];
                 number += 1;

@@ -10,7 +10,7 @@ pub(crate) const MEMBERS: usize = 3;
 /// A request of a client.
 #[derive(Clone, Debug)]
 pub(crate) struct Put {
-    /// The client, from 0. Client 0 uses the first member, client 1 the second, and so on.
+    /// The index of the client. Client 0 uses the first member, client 1 the second, and so on.
     pub(crate) client: usize,
     pub(crate) time: Range<Duration>,
     /// The revision in the answer, or the reason for the failure.

@@ -1,4 +1,4 @@
-//! The appends that the tests of allocations send.
+//! Builds the `MsgApp` messages that the allocation tests send.
 
 use bytes::Bytes;
 use raftwire::MemberId;
@@ -9,7 +9,7 @@ pub(crate) struct Shape {
     pub(crate) entries: usize,
     pub(crate) entry_bytes: usize,
     pub(crate) messages: u64,
-    /// How many messages the consumer holds.
+    /// How many received messages the consumer keeps in memory at a time.
     pub(crate) held: usize,
 }
 

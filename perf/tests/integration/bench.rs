@@ -234,7 +234,7 @@ fn measures_a_cluster_through_its_api() {
     assert_eq!((text(row, "input"), &row["samples"]), ("256 clients, 200/s", &120.into()));
 }
 
-/// Checks a report with `--round-trip=20ms`. Returns its rows with a latency.
+/// Checks a report that was measured with `--round-trip=20ms`. Returns the rows that have a latency.
 fn far_rows(report: &Value) -> Vec<&Value> {
     assert!(list(report, "verdicts").is_empty(), "the goals are for loopback");
     for row in list(report, "rows") {
@@ -256,11 +256,12 @@ fn clients_wait_for_a_round_trip_at_the_leader_and_at_a_follower() {
     let found = rows.iter().map(|row| format!("{} {}", text(row, "operation"), text(row, "input")));
     assert_eq!(found.collect::<Vec<_>>(), loads.concat());
     for row in rows {
-        // A leader renews at once while its last confirmation is recent. The histogram rounds by 0.1 %.
+        // A leader renews a lease without a round trip if its leadership was confirmed recently.
+        // The bound is 0.99 because the histogram rounds by 0.1 %.
         let is_local =
             row["operation"] == "lease keep-alive" && text(row, "input").contains("leader");
         assert!(is_local || expect(row, "round_trips") > 0.99, "{row}");
-        // At least the two followers of the quorum have each value.
+        // Each value is sent to at least two followers, because the quorum is three of five.
         let per_byte = metric(row, "relayed_per_byte");
         assert_eq!(
             per_byte.map(|it| it > 2.0),
@@ -288,7 +289,7 @@ fn commits_wait_for_the_round_trip_and_the_bandwidth() {
     let rows = far_rows(&report);
     assert_eq!(rows.len(), 2, "raftwire, and raftwire with a trace");
     for row in rows {
-        // A value occupies the link for 20 ms.
+        // Sending one value over the link takes 20 ms.
         assert!(
             expect(row, "round_trips") > 1.99 && expect(row, "relayed_per_byte") > 2.0,
             "{row}"

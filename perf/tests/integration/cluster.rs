@@ -117,7 +117,7 @@ impl Cluster {
         }
     }
 
-    /// Sends a signal, and does the same as [`ended`](Self::ended).
+    /// Sends `signal` to the command, waits for a clean exit with [`ended`](Self::ended), and returns the log.
     fn stop(self, signal: &str) -> String {
         kill(signal, self.child.0.id());
         self.ended()
@@ -153,7 +153,7 @@ fn lines(stdout: ChildStdout) -> Receiver<String> {
     lines
 }
 
-/// Runs the command, which must fail at its start.
+/// Runs `raftwire cluster`, and expects exit code 2 with `said` in the standard error.
 fn refused(dir: &Path, options: &[&str], said: &str) -> Output {
     let output = command().args(["cluster", "--dir"]).arg(dir).args(options).output().unwrap();
     assert_exit(&output, 2, said);

@@ -40,7 +40,7 @@ fn receive_all(stream: &mut TcpStream) -> Vec<u8> {
     bytes
 }
 
-/// Sends `request`, closes this direction, and returns the answer.
+/// Sends `request`, shuts down the write half of the connection, and returns the answer.
 fn ask(tap: &Tap, request: &[u8]) -> Vec<u8> {
     let mut client = connect(tap);
     client.write_all(request).unwrap();
@@ -50,7 +50,8 @@ fn ask(tap: &Tap, request: &[u8]) -> Vec<u8> {
 
 /// Checks that a request and its answer pass the tap unchanged.
 ///
-/// The server answers only after the client has closed its direction. So the tap must forward the end of one direction at once.
+/// The server answers only after the client has shut down its write half. The tap must therefore
+/// forward a half-close immediately.
 fn exchange(server: &TcpListener, tap: &Tap, request: &[u8], answer: &[u8]) {
     thread::scope(|scope| {
         scope.spawn(|| {

@@ -1,6 +1,6 @@
 //! The algorithm of a signature. Go reads several spellings of each, and rustls knows one.
 //!
-//! This file maps Go's spellings to that of rustls, and `key.rs` reads the public key.
+//! This file maps each encoding that Go accepts to the one that rustls knows. `key.rs` reads the public key.
 
 use super::schema::{Algorithm, Any, PssParameters};
 use asn1::{ParseResult, Tlv, oid};

@@ -49,7 +49,7 @@ impl<M: RaftMessage> MessageReceiver<M> {
         self.receive_frame(&mut frame, &mut body).await
     }
 
-    /// Reads a message from a body of packs, whose contents are a frame of the `message` stream.
+    /// Reads a message from a compressed body. The packs contain one frame of the `message` stream.
     #[cfg(feature = "compression")]
     pub(super) async fn receive_packed(
         &mut self,
@@ -58,7 +58,7 @@ impl<M: RaftMessage> MessageReceiver<M> {
         use crate::transport::PackError;
         use crate::transport::compression::{Unpacker, charge_state};
         use bytes::Buf;
-        // A head alone must take no memory.
+        // Wait for body data first, so that a request that sends only its head uses none of the memory budget.
         let mut packs = body.next().await?.unwrap_or_default();
         let _charge = charge_state(self.buffer.pool()).await?;
         let mut unpacker = Unpacker::default();
@@ -81,7 +81,7 @@ impl<M: RaftMessage> MessageReceiver<M> {
                     } else {
                         let taken = packs.len() - rest.len();
                         packs.advance(taken);
-                        // A few bytes may expand to a long message, without any read that would let other tasks run.
+                        // Yield to other tasks, because a few bytes may expand to a long message without any socket read.
                         tokio::task::yield_now().await;
                     }
                 }

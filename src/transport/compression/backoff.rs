@@ -1,30 +1,30 @@
-//! Decides which bytes are worth an attempt to compress them.
+//! Decides when to try compression and when to skip it.
 //!
-//! After an attempt that saves too little, the next bytes are sent as they are. That pause grows with each failure in a
-//! row. So only 1 in 257 bytes of encrypted or compressed data reaches the compressor.
+//! After an attempt that saves too little, the next bytes are sent uncompressed. This pause grows with each consecutive
+//! failure. So only 1 in 257 bytes of encrypted or already compressed data reaches the compressor.
 
-/// An attempt fails unless it saves one in this many bytes.
+/// An attempt fails unless it saves more than `1 / SAVING_FRACTION` of its input.
 const SAVING_FRACTION: usize = 8;
 
-/// A pause has at most this many times the bytes of the failed attempt.
+/// The longest pause, as a multiple of the length of the failed attempt.
 const FACTOR_MAX: usize = 256;
 
-/// The length of an attempt after a failure. So the longest pause has 4 MiB.
+/// The maximum length of an attempt after a failure. This limits a pause to 4 MiB.
 const RETRY_BYTES_MAX: usize = 16 << 10;
 
-/// What the last attempts have shown.
+/// The back-off state after the recent compression attempts.
 #[derive(Debug, Default)]
 pub(super) struct Backoff {
-    /// How many more bytes are sent as they are.
+    /// How many more bytes to send uncompressed.
     pause_bytes: usize,
-    /// 0 after a success.
+    /// The length of the pause, as a multiple of the length of the last attempt. It is 0 after a success.
     factor: usize,
 }
 
 impl Backoff {
-    /// Returns whether the next `len` bytes are sent as they are, and counts them if so.
+    /// Returns whether to send the next `len` bytes uncompressed. Subtracts them from the pause.
     pub(super) fn skips(&mut self, len: usize) -> bool {
-        // A short pause must not cost a much longer batch its compression, unless many attempts have failed.
+        // Compress a batch that is at least twice as long as the remaining pause, unless many attempts have failed.
         let pause_min = if self.factor == FACTOR_MAX { 0 } else { len / 2 };
         let skips = self.pause_bytes > pause_min;
         self.pause_bytes = self.pause_bytes.saturating_sub(len);
@@ -36,7 +36,7 @@ impl Backoff {
         if self.factor == 0 { len } else { len.min(RETRY_BYTES_MAX) }
     }
 
-    /// Records that `plain` bytes became `packed` bytes. Returns whether that was worth it.
+    /// Records that `plain` bytes were compressed to `packed` bytes. Returns whether that saved enough.
     pub(super) fn record(&mut self, plain: usize, packed: usize) -> bool {
         let has_shrunk = packed < plain - plain / SAVING_FRACTION;
         self.factor = if has_shrunk { 0 } else { (self.factor * 4).clamp(1, FACTOR_MAX) };

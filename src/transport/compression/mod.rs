@@ -33,7 +33,7 @@ pub(crate) const PLAIN_BYTES_MAX: usize = 128 << 10;
 /// The longest compressed pack. Zstandard adds less than 1 KiB to a block that does not shrink.
 const COMPRESSED_BYTES_MAX: usize = PLAIN_BYTES_MAX + (1 << 10);
 
-/// The longest stored pack. It has one batch, which is about 1 MiB and then a message of up to 2 GiB.
+/// The longest stored pack. It holds one batch: about 1 MiB, plus a last message of up to 2 GiB.
 const STORED_BYTES_MAX: usize = 3 << 30;
 
 /// An upper bound for the memory of an unpacker, with its window and the buffer of its reader.

@@ -9,7 +9,7 @@ use zstd_safe::{
     CCtx, CParameter, InBuffer, OutBuffer, ResetDirective, compress_bound, get_error_name,
 };
 
-/// Fewer bytes than this are always stored. A heartbeat or an answer has 40 to 60 bytes, and its packet's headers have 66.
+/// Shorter input is never compressed. A heartbeat or a response has 40 to 60 bytes, and the packet headers alone have 66.
 const PLAIN_BYTES_MIN: usize = 128;
 
 /// The compressor of one connection. It allocates its window for the first pack.
@@ -27,7 +27,7 @@ impl Packer {
         Self { context, backoff: Backoff::default() }
     }
 
-    /// Lets the next pack begin a new frame, for a new unpacker. The back-off goes on.
+    /// Starts a new zstd frame with the next pack, for a new unpacker. Keeps the back-off state.
     pub(crate) fn begin_frame(&mut self) -> io::Result<()> {
         self.context.reset(ResetDirective::SessionOnly).map(drop).map_err(failed)
     }

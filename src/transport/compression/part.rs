@@ -1,4 +1,6 @@
-//! Compresses the parts of a snapshot. Each is a frame of its own, because a new connection may repeat it.
+//! Compresses the parts of a snapshot.
+//!
+//! Each part is a separate zstd frame, because it may be sent again on a new connection.
 
 use super::LEVEL;
 use super::backoff::Backoff;
@@ -18,7 +20,7 @@ impl PartPacker {
         if part.is_empty() || self.backoff.skips(part.len()) {
             return None;
         }
-        // After a failure, a short sample decides. So one random value does not cost the rest of the database its compression.
+        // After a failure, try a short sample first. So one incompressible value does not disable compression for the rest of the database.
         let (sample, rest) = part.split_at(self.backoff.attempt_bytes(part.len()));
         let packed = self.attempt(sample)?;
         if rest.is_empty() { Some(packed) } else { self.attempt(part) }
@@ -32,9 +34,9 @@ impl PartPacker {
     }
 }
 
-/// Returns the bytes of a compressed part, or `None` if it is invalid, empty or longer than a part may be.
+/// Decompresses a part. Returns `None` if it is invalid, empty or longer than `PART_BYTES_MAX`.
 ///
-/// zstd uses the result as its window, so no frame can ask for more memory.
+/// zstd uses the output buffer as its window, so no frame can request more memory.
 pub(crate) fn unpack_part(packed: &[u8]) -> Option<Vec<u8>> {
     let mut part = Vec::with_capacity(PART_BYTES_MAX);
     let len = zstd_safe::decompress(&mut part, packed).ok()?;

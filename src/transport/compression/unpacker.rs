@@ -128,7 +128,7 @@ impl Unpacker {
         Ok(len)
     }
 
-    /// Returns how many of the next bytes are those of the stream, unchanged.
+    /// Returns how many bytes remain in the current stored pack, or 0 outside of a stored pack.
     pub(crate) fn stored_left(&self) -> usize {
         match self.state {
             State::Stored { left } => left,

@@ -81,7 +81,7 @@ pub(super) async fn connect_duplex<M: 'static>(
     }
 }
 
-/// After this many probes with a status from 500 on, the reader also tries a stream without compression.
+/// After this many consecutive probes with a status of 500 or higher, the reader also tries an uncompressed stream.
 const FAILED_PROBES_MAX: u32 = 3;
 
 /// The steps that open a stream.
@@ -112,7 +112,8 @@ impl<'a, M: 'static> Opener<'a, M> {
             let head = opener.get(&mut client, &probe_request(url)).await?;
             let (text, _) = client.text(&head, context.config.timeouts.head).await;
             *failed_probes = if head.status >= 500 { failed_probes.saturating_add(1) } else { 0 };
-            // The peer is starting, and cannot tell yet. Or a proxy passes only streams, which then stay plain.
+            // A status of 500 or higher may mean that the peer is still starting, so fail and retry.
+            // If the status persists, a proxy may be forwarding only streams. Those streams then stay uncompressed.
             if (1..=FAILED_PROBES_MAX).contains(failed_probes) {
                 return Err(ConnectionError::status(head.status, &text));
             }

@@ -305,7 +305,9 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
         }
     }
 
-    /// Goes on after a read of a compressed stream, of whose chunk `missing` bytes have not arrived.
+    /// Handles the result of a read from a compressed stream.
+    ///
+    /// `missing` is the number of bytes of the current HTTP chunk that have not arrived yet.
     #[cfg(feature = "compression")]
     #[inline(never)]
     fn deliver_unpacked(

@@ -1,6 +1,6 @@
-//! Reads a compressed stream: removes the HTTP framing and the packs, and puts the frames into the decoder's room.
+//! Reads a compressed stream: removes the HTTP framing, unpacks the packs, and writes the frames to the decoder's buffer.
 //!
-//! The rest of a long stored pack is read straight into that room, so data that does not shrink is hardly copied.
+//! The rest of a long stored pack is read directly into that buffer. This avoids most copies of incompressible data.
 //!
 //! `compression` has the format, and `delivery.rs` decodes the frames.
 
@@ -14,13 +14,13 @@ use std::pin::pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::AsyncReadExt;
 
-/// How much is read at once into the own buffer.
+/// The capacity that is reserved in `input` before each read.
 const INPUT_BYTES: usize = 16 << 10;
 
-/// From this length on, the rest of a stored pack is read straight into the decoder's room.
+/// If at least this many bytes of a stored pack remain, they are read directly into the decoder's buffer.
 const DIRECT_BYTES_MIN: usize = 4 << 10;
 
-/// Such a read also takes this much of what follows, which is enough for the framing and the prefix of the next pack.
+/// The extra bytes that a direct read requests. They cover the HTTP framing and the prefix of the next pack.
 const PEEK_BYTES: usize = 64;
 
 /// How many bytes one call produces at most, so that the other tasks run in between.
@@ -30,13 +30,15 @@ const PLAIN_BYTES_MAX: usize = 1 << 20;
 pub(super) struct Unpacking {
     body: Body,
     unpacker: Unpacker,
-    /// Received bytes. The first `payload` of them have passed `body`.
+    /// Received bytes that are not unpacked yet.
+    ///
+    /// The first `payload` bytes are HTTP payload that `body` has already parsed.
     input: BytesMut,
     payload: usize,
     _charge: Charge,
 }
 
-/// What a call has achieved. At least one of the numbers is not 0.
+/// The byte counts of one `poll_read` call. At least one of them is not 0.
 pub(super) struct Progress {
     /// Bytes from the socket.
     pub(super) read: usize,
@@ -45,7 +47,9 @@ pub(super) struct Progress {
 }
 
 impl Unpacking {
-    /// `early` was read together with the head. Fails if the budget of `pool` has no room for the window.
+    /// Creates the state for one connection. `early` holds the body bytes that were read together with the HTTP head.
+    ///
+    /// Fails if the budget of `pool` has no room for the zstd window.
     pub(super) async fn new(body: Body, early: &[u8], pool: &Pool) -> Result<Self, DecodeError> {
         let _charge = charge_state(pool).await?;
         Ok(Self { body, unpacker: Unpacker::default(), input: early.into(), payload: 0, _charge })
@@ -118,14 +122,14 @@ impl Unpacking {
         let len = read.min(stored);
         let (mut plain, rest) = out.split_at(start).1.split_at(len);
         self.input.extend_from_slice(rest);
-        // Both only count these bytes.
+        // The bytes are already in `out`. These two calls only advance the positions of `body` and `unpacker`.
         self.body.step(plain)?;
         self.unpacker.next(&mut plain, stored).map_err(ConnectionError::InvalidCompression)?;
         out.truncate(start + len);
         Poll::Ready(Ok(read))
     }
 
-    /// Returns how many bytes are missing of the current HTTP chunk.
+    /// Returns how many bytes of the current HTTP chunk have not arrived yet.
     pub(super) fn missing_bytes(&self) -> usize {
         usize::try_from(self.body.payload_left()).unwrap_or(usize::MAX)
     }

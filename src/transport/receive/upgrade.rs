@@ -28,7 +28,7 @@ const SHORT_STREAMS_MAX: u32 = 3;
 pub(super) struct Upgrade {
     /// The last upgrade got no response. So the next dial does not ask for one.
     pub(super) has_hung: bool,
-    /// How many probes for compression in a row have got a status from 500 on.
+    /// The number of consecutive compression probes that returned a status of 500 or higher.
     pub(super) failed_probes: u32,
     /// How many duplex streams in a row have ended early.
     short_streams: u32,

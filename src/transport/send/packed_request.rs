@@ -11,12 +11,12 @@ use bytes::{Buf, Bytes};
 use std::io;
 use tokio::task::yield_now;
 
-/// A shorter request is sent as it is. Without earlier messages to refer to, it would gain little.
+/// Shorter requests are not compressed. They would shrink little, because there are no earlier messages to refer to.
 const REQUEST_BYTES_MIN: usize = 4 << 10;
 
-/// Replaces `request` with a compressed one, unless the back-off of `packer` advises against it.
+/// Replaces `request` with a compressed one, unless the back-off of `packer` skips it.
 ///
-/// `head` returns the new head, before and after the value of `Content-Length`.
+/// `head` returns the new HTTP head in two parts: before and after the value of `Content-Length`.
 pub(super) async fn pack_request(
     request: &mut WriteQueue,
     packer: &mut Option<Packer>,

@@ -1,8 +1,8 @@
 //! Replaces the content of a batch with compressed packs, one after the other.
 //!
-//! A sealed batch is already a chunk with one stored pack, so a batch that is not compressed is not touched. Any other
-//! batch hands its buffer over, and gets a chunk with the next pack each time that the last one is written. So the writer
-//! yields between the packs of a large message, and compresses no faster than the link carries them.
+//! A sealed batch is already an HTTP chunk with one stored pack, so an uncompressed batch needs no change. To compress a
+//! batch, `Packing` takes its buffer. It gives the batch one chunk with one pack at a time, after the previous one is written.
+//! So the writer yields between the packs of a large message, and compresses no faster than the link carries them.
 //!
 //! `compression` has the format, and `writer.rs` makes the writes.
 
@@ -17,10 +17,10 @@ use std::mem::swap;
 /// The compression of one connection.
 pub(super) struct Packing {
     packer: Packer,
-    /// While `has_swapped`, this is the batch's own buffer, and the batch has the buffer for packs.
+    /// The batch's original buffer while `has_swapped` is set. The batch then holds the buffer for packs.
     other: WriteQueue,
     has_swapped: bool,
-    /// How many bytes of the batch belong to no pack yet.
+    /// How many bytes of the batch are not packed yet.
     left: usize,
 }
 
@@ -29,7 +29,7 @@ impl Packing {
         Self { packer: Packer::new(), other: WriteQueue::new(), has_swapped: false, left: 0 }
     }
 
-    /// Prepares a sealed batch of which nothing is written.
+    /// Starts to compress a sealed batch, unless the packer skips it. Call this before any of the batch is written.
     pub(super) fn begin(&mut self, batch: &mut Batch) -> io::Result<()> {
         let len = batch.bytes();
         if self.packer.stores(len) {
@@ -41,7 +41,7 @@ impl Packing {
         self.put_compressed(batch.buffer())
     }
 
-    /// Fills the written buffer of the batch again. The buffer stays empty if the whole batch is written.
+    /// Refills the batch's buffer after it was written. The buffer stays empty once the whole batch is written.
     pub(super) fn refill(&mut self, out: &mut WriteQueue) -> io::Result<()> {
         if !self.has_swapped {
             return Ok(());
@@ -50,7 +50,8 @@ impl Packing {
             swap(out, &mut self.other);
             self.has_swapped = false;
         } else if self.packer.stores(self.left) {
-            // The batch's own buffer follows with the rest of this chunk.
+            // Queue only the chunk size and the pack prefix. The next `refill` swaps the original buffer back in,
+            // which holds the rest of this chunk.
             let size = out.put_later(CHUNK_HEAD_BYTES_MAX);
             out.put_framing(&stored_prefix(self.left));
             fill_chunk_size(out, size, PREFIX_BYTES + self.left);

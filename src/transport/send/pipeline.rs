@@ -152,7 +152,7 @@ pub(crate) struct Attached<M: TransportMessage> {
     client: Option<(HttpClient, Instant)>,
     /// Whether the peer has accepted a message since the lane was opened.
     was_answered: bool,
-    /// Exists once a large message was posted to a peer that compresses.
+    /// Created when the first large message is posted to a peer that supports compression.
     #[cfg(feature = "compression")]
     packer: Option<crate::transport::compression::Packer>,
 }
@@ -234,7 +234,7 @@ impl<M: TransportMessage> Attached<M> {
         let Some(TakenBatch { batch, .. }) = &mut self.batch else {
             return Ok(None);
         };
-        // The open stream shows that the peer compresses. With groups, it carries the large messages itself.
+        // An open compressed stream shows that the peer supports compression. With groups, large messages use that stream instead.
         #[cfg(feature = "compression")]
         if !self.context.identity.has_groups
             && self.peer.queue(crate::transport::StreamKind::Message).is_packed()

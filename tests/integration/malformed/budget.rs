@@ -198,7 +198,7 @@ fn decodes_a_list_once_there_is_memory() {
         assert_eq!(space(&mut connection, needed, now).unwrap(), "wait 5s");
         assert_eq!(connection.offset(), 0, "{stream:?}: the frame that waits has begun");
         if stream == MessageStream {
-            // All 4008 bytes have arrived, but an end would lose the message.
+            // All 4008 bytes have arrived, but the message is not decoded yet. Ending the stream now would lose it.
             let error = connection.finish().unwrap_err();
             assert_eq!((error.kind, error.offset), (Truncated, 4008));
         }

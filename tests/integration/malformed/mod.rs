@@ -39,7 +39,7 @@ fn decode_in_pieces(
 ) -> (Vec<Frame<Message>>, End) {
     let mut connection = Connection::new(stream, config);
     let end = bytes.chunks(piece).try_for_each(|piece| connection.receive(piece));
-    // The frame that has begun, was rejected or comes next follows the last complete one.
+    // The offset is the end of the last complete frame, even if the next frame is partial or was rejected.
     assert_eq!(connection.offset(), connection.frames.iter().map(|frame| frame.len).sum::<u64>());
     let finish = connection.finish();
     if let Err(error) = end {

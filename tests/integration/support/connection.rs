@@ -80,7 +80,7 @@ pub(crate) fn fill(mut room: impl BufMut, bytes: &mut &[u8]) {
     bytes.advance(count);
 }
 
-/// Returns `body` behind its length.
+/// Returns `body` prefixed with its length.
 pub(crate) fn framed(body: &[u8]) -> Vec<u8> {
     [&(body.len() as u64).to_be_bytes(), body].concat()
 }

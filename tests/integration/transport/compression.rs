@@ -17,7 +17,7 @@ fn append_of(index: u64, data: Vec<u8>) -> Message {
     Message { entries: vec![entry].into(), ..append(index, &[]) }
 }
 
-/// Appends that shrink, that do not, and that change their nature within a batch.
+/// Returns appends with compressible data, incompressible data, and both within one batch.
 pub(crate) fn mixed_appends() -> Vec<Message> {
     let changing = [vec![7; 300_000], noise(400_000), vec![7; 99]].concat();
     let data = [vec![7; 1000], changing, vec![], noise(70_000), vec![7; 3 << 20], noise(200)];

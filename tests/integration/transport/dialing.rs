@@ -150,7 +150,7 @@ async fn both_streams_find_the_working_address() {
     assert!(dials[4..].iter().all(|(_, dialed)| *dialed == url("b").to_string()), "{dials:?}");
 }
 
-/// Checks that each stream has reported one timeout, so many seconds after `start`.
+/// Checks that each stream has reported one timeout, `seconds` seconds after `start`.
 #[track_caller]
 fn check_timeouts(member: &Member, start: Instant, seconds: u128) {
     let failed = member.recorder.timed_events("failed");

@@ -146,7 +146,7 @@ fn print_each<T>(
 /// Decodes and prints one stream.
 struct Inspector<'a, W> {
     unframer: Unframer,
-    /// Exists once a compressed stream has begun.
+    /// Created when a compressed stream begins.
     unpacker: Option<Unpacker>,
     decoder: FrameDecoder,
     comparison: Option<Comparison>,

@@ -1,7 +1,7 @@
 //! Snapshots between distant nodes, in simulated time.
 //!
-//! tokio's paused clock stands still while a thread reads or saves a snapshot. So these tests move it themselves, whenever
-//! all their tasks and threads wait. Linux tells which threads do.
+//! tokio's paused clock does not advance while a thread reads or saves a snapshot. So these tests advance the clock
+//! whenever all their tasks and threads are idle. They read the thread states from Linux's `/proc`.
 
 use crate::Types;
 use crate::shared::cluster::{MINUTE, Node};
@@ -98,7 +98,7 @@ fn snapshot(bytes: usize) -> (BTreeMap<String, String>, Snapshot<Types>) {
     (pairs, Snapshot { meta, snapshot })
 }
 
-/// Runs a test whose threads all have `name`. It must be unique, and have at most 15 bytes.
+/// Runs a test on threads named `name`. The name must be unique and at most 15 bytes long.
 fn simulate(name: &'static str, test: impl AsyncFnOnce() + Send + 'static) {
     let run = move || {
         let mut runtime = Builder::new_current_thread();
@@ -121,7 +121,7 @@ async fn move_clock(name: &str) {
         for _ in 0..20 {
             tokio::task::yield_now().await;
         }
-        // This thread is one of them. Another thread may have woken a task before it began to wait.
+        // The count includes this thread. Check the task queue too: another thread may have woken a task before going idle.
         if running_threads(name) > 1 {
             thread::park_timeout(MS);
         } else if Handle::current().metrics().global_queue_depth() == 0 {

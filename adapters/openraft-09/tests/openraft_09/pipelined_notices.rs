@@ -45,7 +45,7 @@ async fn without_the_setting_a_write_waits_for_the_answer_to_the_notice() {
     assert!(time > ROUND_TRIP * 3 / 2, "{time:?}");
 }
 
-/// The cut comes at several phases of openraft's heartbeats. The write follows at once, or after some heartbeats.
+/// Cuts the link at several points in openraft's heartbeat cycle. The write follows immediately, or after some heartbeats.
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_is_cut_off_confirms_no_read_and_commits_nothing() {
     for writes in 2..8 {

@@ -182,7 +182,7 @@ async fn an_old_node_gets_no_chunk_above_its_limit() {
             reader.read_exact(&mut first)?;
             let bytes = 1 + io::copy(reader, &mut io::sink())?;
             self.1.lock().unwrap().push((request.index, request.commit, first[0], bytes));
-            // The request's details have the vote.
+            // Reuse the request's `context`, which contains the vote.
             let (message_type, context) = (MessageType::APP_RESP, request.context.clone());
             let answer = Message { message_type, to: request.to, context, ..Message::default() };
             self.0.send_in(GroupId(0), peer, &answer).map_err(io::Error::other)

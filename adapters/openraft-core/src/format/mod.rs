@@ -47,8 +47,9 @@ pub trait Format<T> {
     #[doc(hidden)]
     const WRITE: Option<Write<T>> = None;
 
-    /// Fails if the value would arrive changed. Appends the bytes for the leader, and returns the value in them.
-    /// A format needs it only if that depends on the type's own code.
+    /// Appends the encoding of a value for the leader, and returns the value decoded from it.
+    ///
+    /// Fails if the value would arrive changed. A format needs this check only if that depends on the type's own code.
     #[doc(hidden)]
     const CHECK: Option<Check<T>> = None;
 }
@@ -83,15 +84,15 @@ impl<T> Coder<T> {
     /// Encodes a command for the leader, unless it would arrive changed.
     pub(crate) fn for_leader(&self, command: &T) -> Result<Bytes, Error> {
         let Some(check) = self.check else { return (self.encode)(command).map_err(cannot_encode) };
-        // The call may hold the bytes for long, so they get no spare buffer.
+        // Do not use a spare buffer, because the call may hold the bytes for a long time.
         let mut bytes = BytesMut::with_capacity(128);
         check(command, &mut bytes).map_err(cannot_encode)?;
         Ok(bytes.freeze())
     }
 
-    /// Does [`for_leader`](Self::for_leader) and [`at_leader`](Self::at_leader) in a spare buffer.
+    /// Runs [`for_leader`](Self::for_leader) and [`at_leader`](Self::at_leader) using a spare buffer.
     ///
-    /// Returns `None` if one of them fails, or if the command has more than `bytes_max`.
+    /// Returns `None` if either fails, or if the encoded command is longer than `bytes_max`.
     pub(crate) fn for_own_raft(&self, command: &T, bytes_max: usize) -> Option<T> {
         let mut encoder = SPARES.encoder(*self);
         let (bytes, copy) = encoder.check(command).ok().filter(|it| it.0.len() <= bytes_max)?;
@@ -101,7 +102,7 @@ impl<T> Coder<T> {
         self.at_leader(bytes).ok()
     }
 
-    /// Returns a response as the caller of another node would get it.
+    /// Returns the response as a caller on another node would receive it.
     pub(crate) fn as_answer(&self, response: &T, bytes_max: usize) -> Result<T, String> {
         let bytes = SPARES.encoder(*self).encode(response);
         let bytes = bytes.map_err(|error| format!("cannot encode the response: {error}"))?;

@@ -92,7 +92,9 @@ impl<T> CommandEncoder<'_, T> {
         Ok(self.append(|buffer| write(command, buffer))?.0)
     }
 
-    /// Returns the bytes of a command for the leader, and the value in them. Fails if the format cannot carry the command.
+    /// Encodes a command for the leader, and decodes it again.
+    ///
+    /// Returns the bytes and the decoded copy. Fails if the format cannot represent the command.
     pub(crate) fn check(&mut self, command: &T) -> Result<(Bytes, T), BoxError> {
         if let Some(check) = self.coder.check {
             return self.append(|buffer| check(command, buffer));

@@ -1,4 +1,4 @@
-//! What a write through the forwarder allocates. All nodes run on the thread that is counted.
+//! Counts the allocations of a write through the forwarder. All nodes run on the measured thread.
 //!
 //! Each test runs alone, because all groups of a process share the spare buffers.
 
@@ -37,7 +37,7 @@ fn assert_added(count: u64, (key, value): (&str, &str), added_max: u64) {
     assert!(added <= added_max, "{forwarded} against {direct} in {WRITES} writes");
 }
 
-/// Counts the allocations of all writes, after as many that warm up.
+/// Counts the allocations of `WRITES` writes, after the same number of warm-up writes.
 fn allocations(write: impl Fn()) -> u64 {
     let run = || (0..WRITES).for_each(|_| write());
     run();

@@ -1,4 +1,4 @@
-//! Databases on a disk in memory, and random changes, which a map in memory has too.
+//! Databases on an in-memory disk, and random changes that are also applied to a reference map.
 
 use bytes::Bytes;
 use fastrand::Rng;

@@ -22,7 +22,9 @@ use raftwire::raftpb::{Entry, Message, MessageType};
 use raftwire_raft::Stance;
 use std::time::Duration;
 
-/// A follower is near once it has answered this fast, until the term or a stream ends. A slow answer may only show load.
+/// One round trip below this limit marks a follower as near.
+///
+/// The mark stays until the term or a stream ends, because later slow answers may be caused by load.
 const NEAR: Duration = Duration::from_micros(1500);
 /// A follower is far after this many answers, if none was fast.
 const SLOW_ANSWERS: u32 = 10;
@@ -34,7 +36,7 @@ pub(super) struct Distance {
     now_us: u64,
     /// The term to which `followers` and `heard` belong.
     term: u64,
-    /// The followers of this leader that take part.
+    /// The followers of this leader that take part in early commits.
     followers: Vec<Follower>,
     /// The last marked heartbeat that this follower has got.
     heard: Option<Heard>,
@@ -43,7 +45,7 @@ pub(super) struct Distance {
 #[derive(Clone, Copy, Debug, Default)]
 struct Follower {
     id: MemberId,
-    /// The time in an answer that has arrived since the clock was last set.
+    /// The leader's timestamp, echoed in an answer that has arrived since the last `set_time`.
     sent_us: Option<u64>,
     slow_answers: u32,
     is_near: bool,
@@ -67,7 +69,7 @@ impl Distance {
         Self { setting, now_us: 1, term: 0, followers: Vec::new(), heard: None }
     }
 
-    /// Sets the clock, and measures the answers that have just arrived.
+    /// Sets the clock, and measures the round trips of the answers that have just arrived.
     pub(super) fn set_time(&mut self, now: Duration) {
         self.now_us = u64::try_from(now.as_micros()).unwrap_or_default().max(1);
         for follower in &mut self.followers {
@@ -78,7 +80,7 @@ impl Distance {
         }
     }
 
-    /// Sets the fields above in a message that is about to leave.
+    /// Fills in an outgoing heartbeat or heartbeat answer. The module's table lists the fields.
     pub(super) fn complete(&self, message: &mut Message) {
         if message.term != self.term {
             return;
@@ -94,7 +96,7 @@ impl Distance {
         }
     }
 
-    /// Looks at an answer to this leader. Returns the stance of the follower.
+    /// Records a follower's answer to a heartbeat. Returns the stance of the follower.
     fn hear_answer(&mut self, answer: &Message) -> Stance {
         let known = self.followers.iter().position(|it| it.id == answer.from);
         let known = known.map(|position| self.followers.swap_remove(position));
@@ -109,7 +111,7 @@ impl Distance {
 }
 
 impl<S: StateMachine> Member<S> {
-    /// Looks at a message before raft gets it.
+    /// Updates the distances from an incoming message, before raft handles the message.
     pub(super) fn watch_distance(&mut self, message: &Message) {
         let (distance, raft) = (&mut self.distance, &self.raft);
         let is_beat = message.message_type == MessageType::HEARTBEAT && message.term >= raft.term();
@@ -131,7 +133,7 @@ impl<S: StateMachine> Member<S> {
         }
     }
 
-    /// Forgets that a follower takes part, because a stream has ended. Its next process may be etcd.
+    /// Resets a follower's stance after a stream has ended. The follower may restart as etcd.
     pub(super) fn forget_distance(&mut self, peer: MemberId) {
         if let Some(position) = self.distance.followers.iter().position(|it| it.id == peer) {
             self.distance.followers.swap_remove(position);

@@ -48,7 +48,7 @@ struct AskedReads {
 #[derive(Debug)]
 struct ConfirmedReads {
     index: u64,
-    /// The term whose leader has named the index.
+    /// The term of the leader that returned the read index.
     term: u64,
     reads: Vec<PendingRead>,
 }
@@ -90,7 +90,8 @@ impl Reads {
     }
 
     fn take_readable(&mut self, applied: Position, readable: &mut Vec<u64>) {
-        // The leader may have vouched for an entry that was lost with it. A shorter log of a later term never reaches its index.
+        // The read index may name a vouched entry that was lost with its leader. The new leader's log
+        // may never reach that index, so an applied entry of a later term also completes the read.
         let is_done = |it: &mut ConfirmedReads| it.index <= applied.index || it.term < applied.term;
         for confirmed in self.confirmed.extract_if(.., is_done) {
             readable.extend(confirmed.reads.iter().map(|read| read.request));

@@ -362,7 +362,7 @@ impl<S: StateMachine> NodeLoop<S> {
                 waiters.reads.add(id, now, answer);
                 drop(waiters);
                 self.member.read_locally(id);
-                // There may be no other work, and so no turn that would answer.
+                // Answer now. Without other work, no turn would run to answer the read.
                 self.handle_updates();
             }
             ClientRequest::Change { change, answer } => {

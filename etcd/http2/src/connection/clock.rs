@@ -247,7 +247,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             let is_in_the_way = (must_read && lacks_responses) || (holds_request && lacks_requests);
             stalled.extend((is_stalled && is_in_the_way).then_some(*id));
         }
-        // The other calls may wait for what these responses hold, and would stall next.
+        // The other calls may be waiting for resources that these unread responses hold. They would stall next.
         are_calls_stalled |= is_reader_stalled && unread >= UNREAD_RESPONSES_MAX;
         if are_calls_stalled {
             let lacks_calls = lacks_requests || self.handler.is_scarce(Resource::Calls);
@@ -257,7 +257,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             stalled
                 .extend(self.streams.iter().filter(|(_, it)| is_in_the_way(it)).map(|(id, _)| id));
         }
-        // The requests in line would take the memory next, and stall too.
+        // Also reset the requests that wait for memory. They would take the freed memory and stall too.
         if !std::mem::take(&mut self.has_received_data) && is_sender_stalled {
             stalled.extend(&self.waiting_for_memory);
         }

@@ -53,7 +53,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                 self.send(id);
             }
         }
-        // The calls get their part even if the streams take the last memory.
+        // Check this first, so that calls are answered even if the streams then use up the memory.
         let may_answer_calls = self.may_answer_calls();
         let mut has_more = self.collect_parts(cx);
         if may_answer_calls {
@@ -63,7 +63,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         has_more || (self.window > 0 && !self.queue.is_empty())
     }
 
-    /// Returns whether it has stopped for lack of room in the output.
+    /// Returns whether collecting stopped because the output is full.
     fn collect_parts(&mut self, cx: &mut Context<'_>) -> bool {
         let end = (self.output.len() + SHARE_BYTES).max(OUTPUT_BYTES_MAX - SHARE_BYTES);
         while self.output.len() < end

@@ -230,7 +230,7 @@ struct Connection<S, H: Handler> {
     window: i64,
     /// How much data the client accepts on a new stream.
     stream_window: i64,
-    /// Streams with data that the client accepts. They send one after the other, each a part.
+    /// Streams with data that the client accepts. They take turns, and each sends one part per turn.
     queue: VecDeque<u32>,
     /// How many responses to calls the client has not read completely.
     unread_responses: usize,

@@ -12,21 +12,23 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Context;
 use tokio::task::yield_now;
 
-/// How many calls all busy connections begin together, before each is polled again. They take a few milliseconds.
+/// How many calls all busy connections together begin in one round of polls.
+///
+/// This many calls take a few milliseconds.
 const CALLS_PER_ROUND: usize = 512;
 
-/// The limits for one poll. With fewer calls, the system calls of the poll would cost more than its calls.
+/// The limits for calls in one poll. Below the minimum, system calls would cost more than the requests.
 pub(super) const CALLS_PER_POLL_MAX: usize = 512;
 const CALLS_PER_POLL_MIN: usize = 16;
 
-/// How many requests a poll reads for each call that it may begin. Reading ahead finds the calls that go first.
+/// How many requests a poll reads for each call that it may begin. Reading ahead finds calls with priority.
 const REQUESTS_PER_CALL: usize = 2;
 
 /// The calls that a connection may still begin, and the requests that it may still read.
 pub(super) struct Quota {
     calls_left: usize,
     requests_left: usize,
-    /// Whether `busy_connections` counts this one. It does if the last poll has used up its quota.
+    /// Whether `busy_connections` counts this connection. True if the last poll used up its quota.
     is_busy: bool,
     busy_connections: Arc<AtomicUsize>,
     /// Ends after the runtime has looked at the sockets. The set ignores other wake-ups of the connection.

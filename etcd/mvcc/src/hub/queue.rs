@@ -29,7 +29,7 @@ pub(crate) struct Client {
     pub(crate) watches: BTreeMap<i64, Box<Watch>>,
     /// The watches that are behind.
     pub(crate) behind: BTreeSet<i64>,
-    /// The id from which to look for the next of them, so that none is left out.
+    /// The id at which the next search in `behind` starts, so that every watch gets a turn.
     pub(crate) next_reader: i64,
     /// The id to try first for a watch whose client does not choose one.
     pub(crate) next_id: i64,

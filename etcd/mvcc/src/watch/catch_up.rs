@@ -69,7 +69,7 @@ impl WatchStream {
                 Some(revisions) => saved.history_of(revisions),
                 None => saved.history(from),
             };
-            // These watches keep their place in line. Otherwise the read that waits would serve others.
+            // If the read fails, these watches stay first in the queue. Otherwise the blocking retry would serve other watches.
             let history = history.inspect_err(|_| self.queue.lock().next_reader = readers[0].id)?;
             collect(&mut readers, &history.changes)?;
             self.advance(&readers, history.next, None);

@@ -1,4 +1,4 @@
-//! Early commits, which Go's raft does not have. `tests/model.rs` checks the rule, and these tests its code.
+//! Tests the implementation of early commits, which Go's raft does not have. `tests/model.rs` checks the rule itself.
 
 use raftwire::MemberId;
 use raftwire::raftpb::{ConfChange, Dialect, Entry, EntryType, Message, MessageType, Wire};

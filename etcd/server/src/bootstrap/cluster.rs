@@ -138,7 +138,7 @@ async fn found(config: &Config, ports: &Ports, names: &mut Names) -> Result<Clus
     for Founder { id, urls, .. } in &members {
         state::Cluster::announce(*id, names.get(&id.0).unwrap_or(&config.name), urls);
     }
-    // Other founders that wait get a list of all founders, until `callers` is dropped.
+    // Until `callers` is dropped, this member answers other waiting founders with the list of all founders.
     let list: Vec<_> = members.iter().map(|it| MemberJson::new(it.id, &it.urls)).collect();
     let callers = Callers::answer(ports, cluster, Some(go_json(&list)))?;
     let is_alone = members.len() == 1;

@@ -16,7 +16,7 @@ use std::task::{Context, Poll, ready};
 use tonic::body::Body;
 use tonic::{Code, Status};
 
-/// How many compressed bytes a stream unpacks before other work runs. They may stand for 1 MiB.
+/// How many compressed bytes a stream unpacks before it yields. They may expand to 1 MiB.
 const PACKED_BYTES_PER_POLL: usize = 1 << 10;
 
 /// Reads what a client says about a request in its header fields. The last part of the result is its token.

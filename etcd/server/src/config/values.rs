@@ -183,7 +183,7 @@ pub(crate) mod parsers {
         numbers::duration(text).or_else(in_words).ok_or(advice)
     }
 
-    /// Parses a duration, of which 0 stands for the default.
+    /// Parses a duration. A duration of 0 selects the default.
     pub(crate) fn duration_or(text: &str, default_ms: u64) -> Result<Duration, &'static str> {
         duration(text).map(|it| if it.is_zero() { Duration::from_millis(default_ms) } else { it })
     }

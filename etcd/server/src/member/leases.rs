@@ -45,7 +45,7 @@ pub(crate) async fn renew(member: &Member, ids: &[i64]) -> Result<Vec<i64>, Erro
     renew_for(member, ids, None).await
 }
 
-/// Does what [`renew`] does. With `confirmed_term`, a follower answers only once a quorum has confirmed that term.
+/// Like [`renew`]. With `confirmed_term`, the calling follower has a quorum confirm that term before it answers its client.
 pub(crate) async fn renew_for(
     member: &Member,
     ids: &[i64],
@@ -66,9 +66,10 @@ pub(crate) async fn renew_for(
 
 async fn renew_unconfirmed(member: &Member, term: u64, ids: &[i64]) -> Result<Vec<i64>, Error> {
     let node = &member.server.node;
-    // The leases must not expire during the wait.
+    // Renew first, so that the leases do not expire during the wait below.
     renew_in_memory(member, term, ids)?;
-    // No revocation is committed early, so this member then has each one that a client has seen.
+    // Revocations are never committed early. So after a local read, this leader has applied
+    // every revocation that a client has seen.
     let is_current = matches!(timeout(node.config().tick, node.read_locally()).await, Ok(Ok(())));
     match renew_in_memory(member, term, ids)? {
         ttls if is_current && !ttls.contains(&0) => Ok(ttls),

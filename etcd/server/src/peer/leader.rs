@@ -69,8 +69,8 @@ impl LeaderClient {
 
     /// Returns the answer of the leader, and waits until there is one.
     ///
-    /// `here` answers if this member leads, and returns [`Error::NotLeader`] otherwise. Then `there` asks the
-    /// leader. If it returns `None`, both are tried again.
+    /// Calls `here`, which answers if this member leads and otherwise returns [`Error::NotLeader`].
+    /// After that error, `there` asks the leader. If `there` returns `None`, both are tried again.
     pub(super) async fn here_or_there<T, F, G>(
         &self,
         here: impl Fn() -> F,

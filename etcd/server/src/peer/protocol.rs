@@ -42,7 +42,7 @@ pub(super) struct Renewals {
     /// The ids of the leases, or their times to live in the same order.
     #[prost(sfixed64, repeated, tag = "1")]
     pub(super) numbers: Vec<i64>,
-    /// In a request: the sender has a quorum confirm the leader of this term. With 0, the leader asks a quorum.
+    /// In a request: the term whose leader the sender itself confirms with a quorum. With 0, the leader must ask a quorum.
     #[prost(uint64, tag = "2")]
     pub(super) confirmed_term: u64,
 }

@@ -97,7 +97,9 @@ impl Renewer {
         Some(ttls.scan((), |(), ttl| ready(ttl)).collect().await)
     }
 
-    /// Lets a read of this member confirm the leader, while the request is on its way. That saves the leader's round trip.
+    /// Sends the renewals to the leader, and confirms the leader with a concurrent read.
+    ///
+    /// The leader then needs no round trip of its own to a quorum.
     ///
     /// The caller checks that the term has not changed meanwhile.
     async fn renew_beside_read(&self, leader: &Leader, ids: &[i64]) -> Option<Vec<i64>> {
@@ -109,7 +111,7 @@ impl Renewer {
         let mut asked = pin!(self.leader.client.ask_any(&leader.urls, &request));
         let response = tokio::select! {
             biased;
-            // A confirmation holds only for the time that the next leader adds to each lease.
+            // A confirmation is valid only for as long as the next leader would extend each lease.
             () = &mut read => timeout(tick.min(CONFIRMED_MAX), asked).await.ok()?,
             response = &mut asked => response,
         };

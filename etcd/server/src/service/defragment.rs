@@ -21,13 +21,16 @@ const BLOCKED_POLL: Duration = Duration::from_millis(5);
 const STALL_TIME: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(50);
 
-/// Defragments once it has the `lock`. As in etcd, the work goes on if the client stops waiting after its begin.
+/// Takes `lock`, and then defragments.
+///
+/// As in etcd, a defragmentation that has started continues even if the client stops waiting.
 pub(super) async fn run(member: Arc<Member>, lock: Arc<Mutex<()>>) -> Result<(), Error> {
     let work = async move {
         let result = defragment(&member).await;
         result.inspect_err(|error| warn!(%error, "failed to defragment"))
     };
-    // A call is not polled while its client does not read. So a task waits for the lock, and ends with the call.
+    // A call is not polled while its client does not read, so the call could get the lock and never release it.
+    // A separate task therefore waits for the lock. Dropping the call cancels that wait.
     let (work, mut waiting) = (work.in_current_span(), JoinSet::new());
     waiting.spawn(async move {
         let guard = lock.lock_owned().await;

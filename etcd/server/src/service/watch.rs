@@ -73,7 +73,7 @@ pub(super) struct Watches {
 impl Watches {
     /// Executes the requests that have arrived, and notifies about the progress when it is time.
     fn begin_round(&mut self, context: &mut Context<'_>) -> Result<(), Error> {
-        // The end of a read from the disk wakes the task, which then begins another round.
+        // When a disk read completes, it wakes the task, which then begins another round.
         let Some(watches) = self.events.watches() else { return Ok(()) };
         // Each cancellation searches the queue, so the responses must not pile up there.
         let mut requests = 0..ROUND;

@@ -6,7 +6,8 @@
 //! ```
 //!
 //! `birth` is when the file itself was created, or 0 if that is unknown. A copy of the file has another one.
-//! The second line is optional. It names an entry that is or may be committed, and may be newer than the log's own commit index.
+//! The second line is optional. It names an entry that is committed, or that a follower may have committed early.
+//! The entry's index may be higher than the commit index in the log.
 //!
 //! The log writes the first line after each batch is durable, and does not wait for the disk. So the witness
 //! may be behind the log, also after etcd has continued the log. It is never ahead of an intact log.

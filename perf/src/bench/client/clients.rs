@@ -25,7 +25,7 @@ const KEY_AT: usize = PREFIX_BYTES + 2;
 /// The first bytes of each value say how often its client has put the key.
 pub(super) const COUNT_BYTES: usize = 8;
 
-/// A compaction begins after the length of a trial divided by this number.
+/// The compaction starts `trial length / COMPACTION_PART` after the start of a trial.
 pub(super) const COMPACTION_PART: u32 = 4;
 
 /// How long a run lasts.

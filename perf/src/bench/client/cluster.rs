@@ -1,4 +1,4 @@
-//! A cluster whose members are each a process that serves clients.
+//! A cluster in which each member is a separate process that serves clients.
 
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -29,13 +29,15 @@ use crate::member::wait::{agreed, leadership, patiently, while_alive};
 /// Beyond the time of the run itself.
 const TRIAL_TIME_MAX: Duration = Duration::from_secs(120);
 
-/// How often a trial is made while the leader keeps changing.
+/// The maximum number of attempts at one trial. A leader change causes a new attempt.
 const ATTEMPTS_MAX: u32 = 3;
 
 /// The warm-up takes a fifth of the time.
 const WARM_UP_PART: u32 = 5;
 
-/// With a distance, the first warm-up under a leader takes at least this time. raftwire needs it to measure the distance.
+/// The minimum length of the first warm-up under a new leader, if the members use relays.
+///
+/// raftwire needs this time to measure the round trip between the members.
 const FIRST_WARM_UP_MIN: Duration = Duration::from_millis(1500);
 
 enum AnyClients {
@@ -127,12 +129,13 @@ impl Cluster {
 
     /// Stores the objects, and does a fixed number of operations.
     ///
-    /// Returns the peak of the members' anonymous memory in bytes. In a trial a faster cluster
-    /// stores more versions, so the peaks of trials do not compare the same work.
+    /// Returns the sum of the members' peak anonymous memory during these operations, in bytes.
+    /// The fixed number makes the peaks of different contenders comparable. A trial has a fixed
+    /// duration instead, so a faster cluster stores more versions in it.
     pub(super) async fn prepare(&mut self, length: Duration, seed: u64) -> Result<u64, BenchError> {
         // A slow contender may need several times the length of a trial for these operations.
         let expected = 4 * length;
-        // Rows with a distance do not have this figure.
+        // With relays, the report omits this memory figure, so one operation is enough.
         let count = if self.relays.is_some() { 1 } else { self.load.same_work(length) };
         let prepare = async {
             let members = self.leader_first().await?;
@@ -170,7 +173,9 @@ impl Cluster {
         Err(self.failed(format!("the leader changed in {ATTEMPTS_MAX} trials in a row").into()))
     }
 
-    /// Returns nothing if the clients have a place, and another member has become the leader.
+    /// Runs one trial. Returns `None` if the members use relays and the leader has changed.
+    ///
+    /// The clients are then no longer at the intended leader or follower.
     async fn try_trial(&mut self, length: Duration, seed: u64) -> Result<Option<Measured>, Fault> {
         let (members, mut clients) = self.connect(seed).await?;
         self.bypass_relays(false);
@@ -272,7 +277,7 @@ impl Cluster {
         if hashes.iter().any(|other| other.hash != hashes[0].hash) {
             return Err(Fault::Wrong(format!("the members' data differs at revision {revision}")));
         }
-        // Kubernetes removes them during its next trial.
+        // The Kubernetes load compacts the old versions itself, during its next trial.
         if self.load.operation != Operation::Kubernetes {
             members[0].compact(revision).await?;
         }

@@ -69,7 +69,7 @@ pub(super) fn rows(
     set_percentiles(&mut row, &trials, FEW_SAMPLES_BEYOND_MIN);
     load.distance.set_figures(&mut row, &trials, |trial| trial.latencies_us[0]);
     row.set(&SAME_WORK_MEMORY, load.distance.is_loopback().then_some(same_work_bytes as f64));
-    // Not the median: a member may write in one trial what an earlier one has put into its database.
+    // Use the mean, not the median. A member may write the data of one trial to disk during a later trial.
     let samples = row.samples as f64;
     let mean = |of: fn(&Used) -> u64| {
         measured.iter().flat_map(|it| &it.used).map(of).sum::<u64>() as f64 / samples

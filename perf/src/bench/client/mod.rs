@@ -108,7 +108,7 @@ fn compete(
     }
     let mut seed = plan.seed;
     let trials = run_trials(contenders.len(), plan.repetitions, |at| {
-        // Other values in each trial, so that a state that does not change is noticed.
+        // Each trial writes different values, so that the check detects a state that does not change.
         seed = seed.wrapping_add(1);
         clusters.with(
             at,

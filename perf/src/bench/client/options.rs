@@ -216,7 +216,7 @@ impl Load {
             }
     }
 
-    /// Returns the members that the clients use. The first of `members` leads.
+    /// Returns the members that the clients use. `members[0]` must be the leader.
     pub(super) fn used<'a, T>(&self, members: &'a [T]) -> &'a [T] {
         match self.place {
             Place::Spread => members,
@@ -260,7 +260,7 @@ impl Load {
         self.has_users || self.operation.has_objects()
     }
 
-    /// Returns true if the load needs longer trials, for its p99 or for its compaction.
+    /// Returns true if the load needs longer trials, to measure p99 or to include a compaction.
     pub(super) fn is_slow(&self) -> bool {
         self.operation == Operation::Kubernetes || self.value_bytes == LARGE[0].1
     }
@@ -279,7 +279,7 @@ impl Load {
 
     /// Returns the number of operations during which memory is compared.
     ///
-    /// etcd needs once or twice the `length` of a trial for them.
+    /// etcd needs one to two times the trial `length` for these operations.
     pub(super) fn same_work(&self, length: Duration) -> u64 {
         let (clients, value_bytes) = (u64::from(self.clients), u64::from(self.value_bytes));
         let per_second = match self.operation {

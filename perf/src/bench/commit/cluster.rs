@@ -45,7 +45,8 @@ const SETTLE_PAUSE: Duration = Duration::from_millis(1);
 /// The warm-up takes a fifth of the time.
 const WARM_UP_PART: u64 = 5;
 
-/// Enough samples for percentiles in three trials. More would be a load themselves.
+/// With this many samples per trial, three trials are enough for percentiles.
+/// More samples would add load and distort the measurement.
 const SAMPLES_PER_TRIAL: u64 = 5000;
 
 impl Cluster {

@@ -112,14 +112,14 @@ fn compete(
         seed: plan.seed,
         sample_every: 0,
     };
-    // The limit has no network, so it says nothing about a distance.
+    // `Limit` measures a bare write and fsync without a network. It is only a useful baseline on loopback.
     let limit = distance.is_loopback().then(|| Limit::new(load, folder, plan.seed));
     let mut limit = limit.transpose()?;
     let trials = run_trials(contenders.len(), plan.repetitions, |at| {
         if let (0, Some(limit)) = (at, &mut limit) {
             limit.trial(plan.budget / LIMIT_PART)?;
         }
-        // Other values in each trial, so that a state that does not change is noticed.
+        // Each trial writes different values, so that the check detects a state that does not change.
         run.seed = run.seed.wrapping_add(1);
         clusters.with(at, || start(at), |cluster| cluster.trial(run, paths[at].as_mut()))
     })?;

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::bench::process::Consumed;
 
-/// `start`: listens, and answers with its `Url`.
+/// The `start` request. The process starts listening and answers with its `Url`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Start {
     pub(crate) id: u64,

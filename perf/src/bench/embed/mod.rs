@@ -134,7 +134,7 @@ fn add_rows(
         if cluster.processes.len() > 1 {
             set_writes(&mut row, &writes);
         }
-        // The nodes measure no latency. But the window is always full, so the mean follows from the rate.
+        // The nodes do not measure latency. The window is always full, so the mean latency is window / rate.
         let mean_us = |it: &Trial| load.window as f64 * it.seconds * 1e6 / it.operations as f64;
         distance.set_figures(&mut row, &trials, mean_us);
         rows.push(distance.mark(row));
@@ -144,10 +144,12 @@ fn add_rows(
     Ok(())
 }
 
-/// The writes of one trial: of the leader, and of all followers.
+/// The writes of one trial: first the leader's, then the sum of all followers'.
 type TrialWrites = [Writes; 2];
 
-/// Sets the means of all trials. Counts have no noise that a median would remove.
+/// Sets the write calls and sent bytes per operation, as means over all trials.
+///
+/// These counts have no timing noise, so a median is not needed.
 fn set_writes(row: &mut Row, trials: &[TrialWrites]) {
     let [leader, followers] = [0, 1].map(|at| trials.iter().map(|trial| trial[at]).sum::<Writes>());
     let samples = row.samples as f64;
@@ -261,7 +263,9 @@ impl Cluster {
         Ok((trial, [writes.next().unwrap_or_default(), writes.sum()]))
     }
 
-    /// Checks that all nodes have applied the `operations` of the last trial. Describes the first node that has not.
+    /// Checks that all nodes have applied the `operations` of the last trial.
+    ///
+    /// Returns a description of the first node that fails the check.
     fn find_skip(&mut self, operations: u64) -> Result<Option<String>, String> {
         let Some(confirmed) = &mut self.confirmed else { return Ok(None) };
         *confirmed += operations;

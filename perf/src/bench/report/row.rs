@@ -116,7 +116,7 @@ pub(crate) struct Row {
     pub(crate) input: String,
     /// `memory`, `loopback`, `TLS`, `disk` or `tmpfs`.
     pub(crate) medium: String,
-    /// The network between the members, unless it is loopback. The input names it too.
+    /// The simulated network between the members, or `None` for loopback. `input` also describes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) distance: Option<Distance>,
     pub(crate) contender: String,
@@ -175,9 +175,9 @@ pub(crate) const P999: Measure = lower("p999", "us");
 pub(crate) const MAX: Measure = lower("max", "us");
 /// The latency divided by the round trip between the members.
 pub(crate) const ROUND_TRIPS: Measure = lower("round_trips", "ratio");
-/// The bytes between all members.
+/// The bytes sent between all members, per operation.
 pub(crate) const RELAYED: Measure = lower("relayed", "B");
-/// The same for each byte of a value that was written.
+/// The bytes sent between all members, per byte of the written values.
 pub(crate) const RELAYED_PER_BYTE: Measure = lower("relayed_per_byte", "ratio");
 pub(crate) const CPU: Measure = lower("cpu", "us");
 pub(crate) const LEADER_CPU: Measure = lower("leader_cpu", "us");

@@ -9,7 +9,7 @@ use crate::bench::process::Consumed;
 pub(crate) const LEADER: u64 = 1;
 pub(crate) const FOLLOWER: u64 = 2;
 
-/// `start`: listens, and answers with its `Url`.
+/// The `start` request. The process starts listening and answers with its `Url`.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Start<'a> {
     pub(crate) id: u64,

@@ -25,7 +25,7 @@ impl Link {
         Self::connect(ours, etcd, urls)
     }
 
-    /// Connects both ends. The URLs are those at which etcd reaches us, and we reach etcd.
+    /// Connects both ends. etcd reaches our end at the first URL, and our end reaches etcd at the second.
     pub(crate) fn connect(
         mut ours: Member,
         mut etcd: Rafthttp,

@@ -97,7 +97,7 @@ pub(crate) fn command() -> Command {
     command
 }
 
-/// Starts a command with a pipe for its input, its output and its errors.
+/// Starts a command with piped stdin, stdout and stderr.
 pub(crate) fn spawn(command: &mut Command) -> Child {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }

@@ -20,7 +20,7 @@ impl Tap {
         Self::start_with(command(), to, &[])
     }
 
-    /// Starts the tap with `raftwire`, which runs the command.
+    /// Starts the tap. `raftwire` is the prepared command, to which this function adds the arguments.
     pub(crate) fn start_with(mut raftwire: Command, to: &str, options: &[&str]) -> Self {
         let out = tempfile::tempdir().unwrap();
         raftwire.args(["tap", "--listen", "127.0.0.1:0", "--to", to, "--out"]).arg(out.path());

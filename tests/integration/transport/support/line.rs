@@ -73,7 +73,7 @@ impl Line {
         loop {
             let len = tokio::select! {
                 biased;
-                // Like an acknowledgement that never arrives, this also stops the sender.
+                // Stop reading too. This blocks the sender, as missing TCP acknowledgements would.
                 () = lost(&mut is_lost) => std::future::pending().await,
                 len = source.read(&mut piece) => len?,
             };

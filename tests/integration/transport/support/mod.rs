@@ -110,7 +110,7 @@ impl Member {
         Self::dialing(config_with(id, set), Arc::new(network.clone()))
     }
 
-    /// Starts a member that dials these sockets, each once, the last first.
+    /// Starts a member whose dialer returns each of `sockets` once, in reverse order.
     pub(crate) fn on_sockets(config: TransportConfig, sockets: Vec<BoxSocket>) -> Self {
         Self::dialing(config, Arc::new(Sockets(Mutex::new(sockets))))
     }
@@ -185,7 +185,7 @@ impl Member {
         messages.iter().filter_map(|message| self.transport.send(message).err()).collect()
     }
 
-    /// Stops the member, which may take `limit` at most.
+    /// Stops the member, and asserts that this takes at most `limit`.
     pub(crate) async fn stop_within(&self, limit: Duration) {
         let start = Instant::now();
         self.transport.stop().await;

@@ -63,7 +63,9 @@ pub(in crate::format) fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -
     Ok(choose(unmarked(bytes), DEPTH_MAX)?.reading.value)
 }
 
-/// Fails if the value would arrive changed. Appends its bytes for the leader, and returns the value in them.
+/// Appends the encoding of `value` for the leader, and returns the value decoded from it.
+///
+/// Fails if the value would arrive changed.
 ///
 /// An old leader refuses these bytes if they need a style. It would send them to its followers without that style.
 pub(in crate::format) fn check_to<T: Serialize + DeserializeOwned>(

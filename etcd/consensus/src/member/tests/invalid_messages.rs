@@ -100,7 +100,7 @@ fn no_term_in_a_message_stops_the_cluster() {
         (MessageType::HEARTBEAT, false),
     ] {
         let mut cluster = Cluster::new(3);
-        // First to each member, then only to member 3, which gets far ahead.
+        // Send a huge term to each member. Then send more only to member 3, whose term gets far ahead.
         for (to, term) in [(1, u64::MAX), (2, 1 << 62), (3, 1 << 40), (3, 1 << 62), (3, 1 << 62)] {
             let member = cluster.member(MemberId(to));
             let from = if to == 1 { 2 } else { 1 };

@@ -60,7 +60,7 @@ const RECORDED: &str = include_str!("recorded.txt");
 
 const EVENTS: u64 = 10_000;
 
-/// Starts the member with an id.
+/// A function that starts the member with the given id.
 type NewNode<'a> = &'a dyn Fn(u64, &Settings) -> Box<dyn Node>;
 
 /// Runs a group of any kind of members.

@@ -41,7 +41,7 @@ enum ServiceError {
 }
 
 impl ServiceError {
-    /// Decodes a `grpc-message`. etcd's protocol names an error only by its text, as its own clients do.
+    /// Decodes a `grpc-message`. etcd's errors are identified only by their text, also by etcd's own clients.
     fn decode(text: String) -> Self {
         let refusals = ["authentication failed", "permission denied", "user name is empty"];
         if text.starts_with("etcdserver") && refusals.iter().any(|it| text.contains(it)) {

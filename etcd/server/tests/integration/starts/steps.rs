@@ -77,7 +77,7 @@ pub(super) fn has(site: &Site, key: &'static str) -> bool {
     until(&format!("{} answers a read", site.name), || try_has(site, key))
 }
 
-/// Starts raftwire, which must end with an error. Returns its last words.
+/// Starts raftwire, which must exit with an error. Returns the end of its log.
 #[track_caller]
 pub(super) fn refusal(site: &Site) -> String {
     site.start(Program::Raftwire);

@@ -122,7 +122,7 @@ pub(crate) fn until(
     retry_within(limit, what, async move || holds().await.then_some(()))
 }
 
-/// Repeats an attempt, and fails the run unless it has a result in time.
+/// Retries an attempt until it returns a result. Fails the run on a timeout.
 #[track_caller]
 pub(crate) fn retry_within<T>(
     limit: Duration,

@@ -6,7 +6,7 @@ use super::{Aim, Fault, Loss, Mix, Plan, RETENTION};
 use crate::machine::drive::Area;
 use crate::machine::{ms, one_in, one_of};
 
-/// Consecutive seeds test different parts. Two of ten keep their random plan.
+/// Focuses the plan on one area, chosen by the seed. Two seeds in ten keep their random plan.
 pub(super) fn narrow(plan: &mut Plan, seed: u64) {
     let focus = match seed % 10 {
         1 => elections,

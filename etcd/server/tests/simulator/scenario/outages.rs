@@ -41,7 +41,7 @@ pub(crate) async fn crash_at(
     }
 }
 
-/// Lets all changes in an area of the disk wait until `span` is over.
+/// Blocks all changes to an area of the disk for the duration `span`.
 pub(crate) fn hang(host: &Host, area: Area, span: Duration) {
     host.drive.0.with(|it| it.hang = Some((area, now() + span)));
 }

@@ -1,4 +1,4 @@
-//! Early commits: the round trips that they save, and what a client may rely on while the leader knows less than it does.
+//! Early commits: the round trips that they save, and the guarantees for writes that the leader has not committed yet.
 
 use super::calls::*;
 use super::{roles, run_seeds};
@@ -63,7 +63,7 @@ fn a_far_follower_saves_a_round_trip_unless_a_member_takes_no_part() {
 }
 
 fn plan(members: u8) -> Plan {
-    // Without check-quorum, a leader that gets no answers stays in office.
+    // Without check-quorum, a leader that gets no answers does not step down.
     let plan =
         Plan { early_commit: EarlyCommit::Always, checks_quorum: false, ..Plan::quiet(members) };
     plan.with_flags("--strict-reconfig-check=false")

@@ -191,7 +191,7 @@ fn a_crash_is_noticed_in_a_new_term_after_a_bad_link_and_while_a_proxy_is_down()
             0 => {
                 spawn_local(move_leader(cluster, followers[0].number));
                 ELECTED.notified().await;
-                // The first messages of the new leader must have left it.
+                // Wait until the new leader has sent its first messages.
                 sleep(ms(4)).await;
                 crash().await;
             }

@@ -23,7 +23,9 @@ use tokio::time::{sleep, timeout};
 const MIB: usize = 1 << 20;
 const TIMEOUTS: [(u64, u64); 3] = [(100, 1000), (1000, 5000), (3000, 15_000)];
 
-/// Runs a script `count` times, with each pair of timeouts in turn. It also gets a number for choices of its own.
+/// Runs a script `count` times, cycling through `TIMEOUTS`.
+///
+/// The script's second argument is derived from the seed. The script uses it to choose a test variant.
 fn run(
     count: u64,
     members: u8,
@@ -34,7 +36,7 @@ fn run(
         let timeouts = TIMEOUTS[(case.seed % 3) as usize];
         let plan = Plan { value_bytes_max: 2000, segment_bytes: 8 << 20, ..Plan::quiet(members) };
         with_cluster(plan.with_timeouts(timeouts).with_flags(flags), async |cluster| {
-            // The commits of the start are over after this. The next write comes at any time between two heartbeats.
+            // Wait until the commits after startup are done. The random delay puts the next write anywhere between two heartbeats.
             sleep(ms(10_000) + up_to(ms(3000))).await;
             script(cluster, case.seed / 3).await;
         });
@@ -101,7 +103,7 @@ fn a_forced_start_has_all_writes_a_tenth_of_a_second_after_the_last_one() {
     run(30, 3, "", async |cluster, choice| {
         let count = write_in_rhythm(cluster, choice).await;
         let (is_steady, is_killed) = (choice % 5 >= 3, choice % 10 < 5);
-        // During steady writes, only the system's cache has the commit index at first.
+        // During steady writes, the commit index is at first only in the page cache.
         sleep(ms(if is_steady && !is_killed { 400 } else { 100 })).await;
         let mut held: Vec<_> = cluster.hosts().into_iter().map(Host::hold).collect();
         for host in cluster.hosts() {
@@ -125,7 +127,7 @@ fn steady_writes_cost_one_sync_each_and_an_idle_member_writes_nothing() {
             must_succeed(&mut client, "KV/Put", pair(key % 10, 500)).await;
             sleep(ms(200)).await;
         }
-        // A put takes a write with its sync, and two notes in the witness.
+        // A put costs four disk operations: a write, its sync, and two writes to the witness.
         let (count, limit) = (operations() - before, 150 * 4 + 80);
         assert!(count <= limit, "{count} operations of the disk");
         sleep(ms(500)).await;
@@ -204,7 +206,8 @@ fn surplus_snapshots_are_removed_within_half_a_minute() {
 #[ignore = "it is slow without optimisation"]
 fn a_defragmentation_after_nospace_frees_what_was_deleted() {
     run(6, 1, "--quota-backend-bytes=12000000", async |cluster, choice| {
-        // Deletions leave half-empty leaves among the small values, and gaps among the large ones.
+        // Test two kinds of fragmentation. Deleting small values leaves partly empty leaf pages.
+        // Deleting large values leaves free pages between the remaining values.
         let bytes = [1900, 200_000][(choice % 2) as usize];
         let (client, mut count) = (&mut Client::at(cluster, 1), 0);
         while client.command("KV/Put", &pair(count, bytes)).await.is_ok() {
@@ -225,7 +228,7 @@ fn a_defragmentation_after_nospace_frees_what_was_deleted() {
 fn a_defragmentation_outlasts_its_client_and_lets_puts_go_on() {
     run(6, 3, "", async |cluster, choice| {
         let (host, client) = (cluster.hosts()[0], &mut Client::at(cluster, 1));
-        // The gaps that the small values leave are too small for the large ones.
+        // Alternate two sizes, and delete the smaller values. The larger values do not fit into the resulting gaps.
         for key in 0..24 {
             must_succeed(client, "KV/Put", pair(key, [200_000, 300_000][key % 2])).await;
         }

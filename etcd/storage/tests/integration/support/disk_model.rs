@@ -73,7 +73,7 @@ impl Model {
             Record::Entry(entry) => Some(entry),
             _ => None,
         });
-        // An entry with a lower index has replaced all after it.
+        // A later write with a lower index has replaced all entries after that index.
         entries.find(|it| it.index <= index).filter(|it| it.index == index).map(|it| it.term)
     }
 
