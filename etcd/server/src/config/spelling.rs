@@ -116,7 +116,7 @@ fn check_text(arg: &Arg, given: &Given) -> Result<(), &'static str> {
 }
 
 /// Takes off spaces and quotes. Docker leaves the quotes of a file of variables in the values.
-fn unquoted(text: &str) -> &str {
+pub(super) fn unquoted(text: &str) -> &str {
     let text = text.trim();
     let inside = |quote| text.strip_prefix(quote)?.strip_suffix(quote);
     inside('"').or_else(|| inside('\'')).unwrap_or(text).trim()
@@ -127,7 +127,7 @@ pub(super) fn is_false(text: &str) -> bool {
 }
 
 /// Knows the words of Go's flags and those of YAML.
-fn switch(text: &str) -> &str {
+pub(super) fn switch(text: &str) -> &str {
     match &*text.to_lowercase() {
         "true" | "t" | "yes" | "y" | "on" | "1" => "true",
         "false" | "f" | "no" | "n" | "off" | "0" => "false",

@@ -4,6 +4,7 @@ use super::host::Host;
 use super::secrets::shown;
 use super::settings::Settings;
 use super::source::{Given, origin};
+use super::spelling::{switch, unquoted};
 use super::urls;
 use super::values::versions::CLUSTER_VERSION;
 use super::values::{ClusterState, REQUEST_BYTES_MAX, Values};
@@ -209,10 +210,10 @@ fn client_threads(host: &Host, variable: Option<OsString>) -> Result<usize, Conf
 
 fn early_commit(variable: Option<OsString>) -> Result<EarlyCommit, ConfigError> {
     let text = variable.as_deref().unwrap_or_default().to_string_lossy();
-    match &*text.trim().to_ascii_lowercase() {
-        "" | "auto" => Ok(EarlyCommit::Auto),
+    match switch(&unquoted(&text).to_ascii_lowercase()) {
+        "" | "auto" | "true" => Ok(EarlyCommit::Auto),
         "always" => Ok(EarlyCommit::Always),
-        "off" | "false" | "0" => Ok(EarlyCommit::Off),
+        "false" => Ok(EarlyCommit::Off),
         _ => Err(ConfigError::EarlyCommit(shown(&text))),
     }
 }
@@ -227,6 +228,13 @@ mod tests {
         let expected = [EarlyCommit::Auto, EarlyCommit::Always, EarlyCommit::Off].map(Some);
         assert_eq!(["", "always\r", " OFF"].map(read), expected);
         assert_eq!(read("of"), None);
+    }
+
+    #[test]
+    fn early_commits_take_the_words_of_a_switch() {
+        let read = |text: &str| early_commit(Some(text.into())).unwrap();
+        assert_eq!(["true", "1", "On", "'yes'"].map(read), [EarlyCommit::Auto; 4]);
+        assert_eq!(["false", "0", "No", "'off'"].map(read), [EarlyCommit::Off; 4]);
     }
 
     #[test]

@@ -4,6 +4,7 @@ pub(crate) mod gates;
 
 use super::parsers::{duration, duration_or};
 use crate::config::shown;
+use crate::config::spelling::{switch, unquoted};
 use clap::{Args, ValueEnum};
 use gates::Gates;
 use std::ffi::{OsStr, OsString};
@@ -141,9 +142,9 @@ impl UpkeepConfig {
 
     fn valid_compression(&self) -> Option<bool> {
         let text = self.compression_variable.as_deref().unwrap_or_default().to_str()?;
-        match text.trim().to_ascii_lowercase().as_str() {
-            "true" | "1" => Some(true),
-            "false" | "0" | "" => Some(false),
+        match switch(unquoted(text)) {
+            "true" => Some(true),
+            "false" | "" => Some(false),
             _ => None,
         }
     }
@@ -251,12 +252,15 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_value_leaves_compression_off() {
+    fn compression_is_a_switch_that_an_invalid_value_leaves_off() {
         let cases = [
             ("", false, 0),
             ("True", true, 0),
             ("1", true, 0),
             ("0", false, 0),
+            ("on", true, 0),
+            ("'Yes'\r", true, 0),
+            ("OFF", false, 0),
             ("zstd", false, 1),
         ];
         for (text, compresses, warnings) in cases {
