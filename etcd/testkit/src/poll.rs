@@ -13,5 +13,5 @@ pub async fn until<T>(mut poll: impl FnMut() -> Option<T>) -> T {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
-    timeout(Duration::from_secs(30), polled).await.expect("the condition holds within 30 s")
+    timeout(Duration::from_secs(60), polled).await.expect("the condition holds within 60 s")
 }

@@ -41,12 +41,9 @@ pub(crate) fn extension(config: &NodeConfig) -> Duration {
 /// A leader that was paused or cut off does not know that it was replaced. So it answers only if a
 /// quorum has confirmed it within the last tick. An election may be faster, but the next leader
 /// [extends](extension) each lease. So no lease ends before the time that this answer names.
-pub(crate) async fn renew(member: &Member, ids: &[i64]) -> Result<Vec<i64>, Error> {
-    renew_for(member, ids, None).await
-}
-
-/// Like [`renew`]. With `confirmed_term`, the calling follower has a quorum confirm that term before it answers its client.
-pub(crate) async fn renew_for(
+///
+/// With `confirmed_term`, the calling follower has a quorum confirm that term before it answers its client.
+pub(crate) async fn renew(
     member: &Member,
     ids: &[i64],
     confirmed_term: Option<u64>,

@@ -9,6 +9,7 @@ use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::{Founder, NodeConfig, StartOptions};
 use raftwire_mvcc::messages::PutRequest;
 use raftwire_storage::disk::OsDisk;
+use raftwire_testkit::until;
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
@@ -29,15 +30,6 @@ pub(crate) fn only_voter(dir: &Path) -> NodeConfig {
 pub(crate) fn listen(config: NodeConfig) -> Server {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     Server::start(config, listener, Arc::new(OsDisk::new())).unwrap()
-}
-
-pub(crate) async fn until(holds: impl Fn() -> bool) {
-    let poll = async {
-        while !holds() {
-            time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    timeout(Duration::from_secs(60), poll).await.unwrap();
 }
 
 fn start(dir: &Path, service: &ServiceConfig) -> Server {
@@ -99,7 +91,7 @@ async fn a_lease_does_not_expire_while_its_renewal_waits_for_the_quorum() {
     member.server.node.handle().spawn(async move { stalled.send(()).map(|()| may_go_on.recv()) });
     has_stalled.recv().unwrap();
     time::pause();
-    let mut renewal = pin!(leases::renew(&member, &[7]));
+    let mut renewal = pin!(leases::renew(&member, &[7], None));
     timeout(Duration::from_secs(90), &mut renewal).await.unwrap_err();
     let expired = member.store().expired_leases(member.server.node.machine().now(), 1);
     time::resume();
@@ -113,7 +105,7 @@ async fn a_renewal_removes_a_checkpoint_that_was_on_its_way() {
     let (_dir, member, term) = lead().await;
     member.store().confirm_leases(term, Duration::ZERO, Duration::from_secs(9999));
     member.is_checkpointing.send_replace(true);
-    let mut renewal = pin!(leases::renew(&member, &[7]));
+    let mut renewal = pin!(leases::renew(&member, &[7], None));
     assert_eq!((&mut renewal).now_or_never(), None);
     leases::checkpoint(&member, term, checkpoint()).await.unwrap();
     member.is_checkpointing.send_replace(false);
@@ -134,11 +126,11 @@ async fn a_member_that_cannot_save_its_database_sends_watches_elsewhere() {
     store.put(&PutRequest { key: "large".into(), value, ..Default::default() }).unwrap();
     let mut put = pin!(server.put("a".into(), "b".into()));
     assert!((&mut put).now_or_never().is_none());
-    until(|| !server.node.machine().stalled_for().is_zero()).await;
+    until(|| (!server.node.machine().stalled_for().is_zero()).then_some(())).await;
     assert!(!leadership::has_leader(&member));
     drop(entry);
     put.await.unwrap();
-    until(|| leadership::has_leader(&member)).await;
+    until(|| leadership::has_leader(&member).then_some(())).await;
     server.node.stop().await;
 }
 

@@ -21,7 +21,7 @@ pub(super) async fn keep_alive(member: &Member, body: &Bytes) -> HttpResponse {
     };
     let renewed = async {
         loop {
-            match leases::renew(member, &[id]).await?[..] {
+            match leases::renew(member, &[id], None).await?[..] {
                 [ttl] if ttl >= 0 => return Ok(ttl),
                 // As in etcd, the renewal of an expired lease waits until the lease is revoked.
                 _ => sleep(LEADER_POLL).await,
@@ -39,7 +39,7 @@ pub(super) async fn renew_many(member: &Member, body: &Bytes) -> HttpResponse {
     let Ok(Renewals { numbers: ids, confirmed_term }) = Renewals::decode(body.clone()) else {
         return malformed();
     };
-    match leases::renew_for(member, &ids, Some(confirmed_term).filter(|term| *term > 0)).await {
+    match leases::renew(member, &ids, Some(confirmed_term).filter(|term| *term > 0)).await {
         Ok(ttls) => protobuf(&Renewals { numbers: ttls, confirmed_term: 0 }),
         Err(error) => HttpResponse::error(400, &error.to_string()),
     }

@@ -46,7 +46,8 @@ impl Renewer {
             Some(ttls).filter(|ttls| !ttls.is_empty())
         };
         let member = &self.leader.member;
-        let here = || async { decided(leases::renew(member, ids).await?).ok_or(Error::NotLeader) };
+        let here =
+            || async { decided(leases::renew(member, ids, None).await?).ok_or(Error::NotLeader) };
         let there = || async { decided(self.forward(ids).await?).map(Ok) };
         self.leader.here_or_there(here, there).await
     }

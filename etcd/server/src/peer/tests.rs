@@ -3,7 +3,7 @@ use super::{LeaderClient, PeerClient, PeerHandler, learn_patch};
 use crate::auth::Connection;
 use crate::config::{Host, Values};
 use crate::error::Error;
-use crate::member::tests::{listen, until};
+use crate::member::tests::listen;
 use crate::member::{Member, Server, propose};
 use crate::messages::{
     AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, UserAddOptions,
@@ -14,6 +14,7 @@ use raftwire::transport::{HttpHandler, HttpRequest, HttpResponse, ResponseFuture
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::{Founder, NodeConfig, Role};
 use raftwire_storage::disk::OsDisk;
+use raftwire_testkit::until;
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -76,9 +77,11 @@ impl Cluster {
         let node = &members[0].server.node;
         let is_ready =
             |it: &Arc<Member>| it.server.node.open_streams() == 8 && it.status().applied > 0;
-        until(|| members.iter().all(is_ready)).await;
+        until(|| members.iter().all(is_ready).then_some(())).await;
         node.campaign();
-        until(|| node.status().role == Role::Leader && node.status().ready_learners == [3]).await;
+        let can_promote =
+            || node.status().role == Role::Leader && node.status().ready_learners == [3];
+        until(|| can_promote().then_some(())).await;
         Self { members, ports, _dir: dir }
     }
 

@@ -85,7 +85,7 @@ mod tests {
 
         write(&member, &ids).await;
         assert_eq!(store.checkpointed_leases(&ids), [1, 2]);
-        assert_eq!(leases::renew(&member, &[2]).await, Ok(vec![9000]));
+        assert_eq!(leases::renew(&member, &[2], None).await, Ok(vec![9000]));
         begin_term();
         let has_more = |id| remaining(&member, member.status().term, id).unwrap().1 > 200;
         assert_eq!(ids.map(has_more), [false, true, true]);

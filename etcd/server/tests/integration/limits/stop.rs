@@ -11,6 +11,11 @@ use std::thread;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
+/// How long a client pauses during a stop.
+///
+/// This time is the subject of the tests: a member that does not wait for the client ends within it.
+const CLIENT_PAUSE: Duration = Duration::from_millis(500);
+
 /// Starts a member that gives a request 25 s.
 fn start() -> Site {
     start_site(|site| site.flags.push("--election-timeout=10000".into()))
@@ -22,7 +27,7 @@ fn during_a_stop(site: Site, go_on: impl FnOnce()) {
     thread::scope(|scope| {
         scope.spawn(|| site.end(Signal::TERM));
         until("the port is closed", || TcpStream::connect(&address).err());
-        soon(async { sleep(Duration::from_millis(500)).await });
+        soon(async { sleep(CLIENT_PAUSE).await });
         go_on();
     });
 }
