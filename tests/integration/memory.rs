@@ -30,7 +30,7 @@ struct Stream {
 
 /// The result of receiving some bytes.
 #[derive(Debug, PartialEq)]
-enum Outcome {
+enum Progress {
     Frames(Vec<Message>),
     Waits,
     Fails(DecodeError),
@@ -42,7 +42,7 @@ impl Stream {
         Self { received, decoder: message::Decoder::new(config), now: Instant::now() }
     }
 
-    fn receive(&mut self, mut bytes: &[u8]) -> Outcome {
+    fn receive(&mut self, mut bytes: &[u8]) -> Progress {
         let mut frames = Vec::new();
         // The loop is limited, to find decoders that make no progress.
         for _ in 0..100_000 {
@@ -52,14 +52,14 @@ impl Stream {
                     continue;
                 }
                 Ok(None) => {}
-                Err(error) => return Outcome::Fails(error),
+                Err(error) => return Progress::Fails(error),
             }
             match self.received.space(self.decoder.needed(), self.now) {
-                Ok(Space::Room(_)) if bytes.is_empty() => return Outcome::Frames(frames),
+                Ok(Space::Room(_)) if bytes.is_empty() => return Progress::Frames(frames),
                 Ok(Space::Room(room)) => fill(room, &mut bytes),
-                Ok(Space::Wait { .. }) => return Outcome::Waits,
+                Ok(Space::Wait { .. }) => return Progress::Waits,
                 Ok(_) => {}
-                Err(error) => return Outcome::Fails(error),
+                Err(error) => return Progress::Fails(error),
             }
         }
         panic!("the decoder makes no progress");
@@ -86,7 +86,7 @@ fn rejects_lists_that_never_fit_the_budget() {
     let pool = pool(1 << 20);
     let mut stream = Stream::new(&pool, CodecConfig::default());
     // Each list fits the budget alone, but not both together.
-    let Outcome::Fails(error) = stream.receive(&two_lists(12_000)) else { panic!("no error") };
+    let Progress::Fails(error) = stream.receive(&two_lists(12_000)) else { panic!("no error") };
     let DecodeErrorKind::Limit { announced, limit } = error.kind else { panic!("{error}") };
     assert!(announced > limit && limit == 1 << 20);
     assert_eq!(error.fault(), Fault::Peer);
@@ -100,12 +100,12 @@ fn waits_for_the_memory_of_all_lists_of_a_message() {
     let pool = pool(2 << 20);
     let mut holder = Stream::new(&pool, CodecConfig::default());
     let (_, large) = with_context(900 << 10);
-    let Outcome::Frames(held) = holder.receive(&large) else { panic!("it fits") };
+    let Progress::Frames(held) = holder.receive(&large) else { panic!("it fits") };
     let mut stream = Stream::new(&pool, CodecConfig::default());
-    assert_eq!(stream.receive(&two_lists(12_000)), Outcome::Waits);
-    assert_eq!(stream.receive(&[]), Outcome::Waits, "it still waits");
+    assert_eq!(stream.receive(&two_lists(12_000)), Progress::Waits);
+    assert_eq!(stream.receive(&[]), Progress::Waits, "it still waits");
     drop((holder, held));
-    let Outcome::Frames(frames) = stream.receive(&[]) else { panic!("there is enough memory") };
+    let Progress::Frames(frames) = stream.receive(&[]) else { panic!("there is enough memory") };
     assert_eq!((frames.len(), frames[0].entries.len()), (1, 12_000));
     assert_eq!(frames[0].responses[0].entries.len(), 12_000);
 }
@@ -116,11 +116,11 @@ fn a_budget_error_has_the_offset_in_the_stream() {
     let mut stream = Stream::new(&pool, CodecConfig::default());
     let (_, small) = with_context(100);
     let many = small.repeat(200);
-    assert!(matches!(stream.receive(&many), Outcome::Frames(frames) if frames.len() == 200));
+    assert!(matches!(stream.receive(&many), Progress::Frames(frames) if frames.len() == 200));
     let (_, large) = with_context(100 << 10);
-    assert_eq!(stream.receive(&large), Outcome::Waits);
+    assert_eq!(stream.receive(&large), Progress::Waits);
     stream.now += pool.config().wait_max;
-    let Outcome::Fails(error) = stream.receive(&[]) else { panic!("the wait is over") };
+    let Progress::Fails(error) = stream.receive(&[]) else { panic!("the wait is over") };
     assert_eq!(error.offset, many.len() as u64);
     assert_eq!(error.fault(), Fault::Local);
 }
@@ -130,7 +130,7 @@ fn a_reader_without_a_clock_does_not_wait() {
     let pool = pool(64 << 10);
     let mut stream = Stream::new(&pool, CodecConfig::default());
     assert!(stream.received.space_without_wait(stream.decoder.needed()).unwrap().room().is_some());
-    assert_eq!(stream.receive(&with_context(100 << 10).1), Outcome::Waits);
+    assert_eq!(stream.receive(&with_context(100 << 10).1), Progress::Waits);
     for needed in [stream.decoder.needed(), Need::Memory(64 << 10)] {
         let error = stream.received.space_without_wait(needed).unwrap_err();
         assert_eq!(error.kind, DecodeErrorKind::Budget { waited: Duration::ZERO });
@@ -143,9 +143,9 @@ fn can_wait_for_memory_without_limit() {
     config.wait_max = Duration::MAX;
     let mut stream = Stream::new(&Pool::new(config), CodecConfig::default());
     let (_, large) = with_context(100 << 10);
-    assert_eq!(stream.receive(&large), Outcome::Waits);
+    assert_eq!(stream.receive(&large), Progress::Waits);
     stream.now += Duration::from_secs(1 << 20);
-    assert_eq!(stream.receive(&[]), Outcome::Waits);
+    assert_eq!(stream.receive(&[]), Progress::Waits);
 }
 
 #[test]
@@ -159,12 +159,12 @@ fn receives_a_message_at_the_limit_with_twice_its_memory() {
         let mut stream = Stream::new(&pool, config.clone());
         let (message, bytes) = with_context(body - overhead);
         match stream.receive(&bytes) {
-            Outcome::Frames(frames) => assert!(fits && frames == [message], "{body}"),
-            Outcome::Fails(error) => {
+            Progress::Frames(frames) => assert!(fits && frames == [message], "{body}"),
+            Progress::Fails(error) => {
                 let kind = DecodeErrorKind::Limit { announced: body as u64, limit: LIMIT as u64 };
                 assert!(!fits && error.kind == kind, "{body}: {error}");
             }
-            Outcome::Waits => panic!("{body} does not fit the budget"),
+            Progress::Waits => panic!("{body} does not fit the budget"),
         }
     }
 }
@@ -177,8 +177,8 @@ fn a_stream_does_not_keep_the_block_of_a_large_message() {
     let mut streams: Vec<_> = (0..4).map(|_| Stream::new(&pool, CodecConfig::default())).collect();
     let mut kept = Vec::new();
     for stream in &mut streams {
-        assert!(matches!(stream.receive(&large), Outcome::Frames(frames) if frames.len() == 1));
-        let Outcome::Frames(frames) = stream.receive(&small) else {
+        assert!(matches!(stream.receive(&large), Progress::Frames(frames) if frames.len() == 1));
+        let Progress::Frames(frames) = stream.receive(&small) else {
             panic!("there is enough memory")
         };
         kept.extend(frames);
@@ -240,12 +240,12 @@ fn rejects_a_message_with_too_many_entries() {
         let count = usize::try_from(count).unwrap();
         let mut stream = Stream::new(&pool, CodecConfig::default());
         match stream.receive(&dense(count)) {
-            Outcome::Frames(frames) => assert!(fits && frames[0].entries.len() == count),
-            Outcome::Fails(error) => {
+            Progress::Frames(frames) => assert!(fits && frames[0].entries.len() == count),
+            Progress::Fails(error) => {
                 let kind = DecodeErrorKind::Limit { announced: count as u64, limit };
                 assert!(!fits && error.kind == kind && error.field == "Message.entries", "{error}");
             }
-            Outcome::Waits => panic!("there is enough memory"),
+            Progress::Waits => panic!("there is enough memory"),
         }
     }
     // An AppEntries frame begins with the count.
@@ -319,7 +319,7 @@ fn counts_the_entries_of_held_messages() {
 fn does_not_count_a_list_taken_out_of_its_message() {
     let pool = pool(8 << 20);
     let mut stream = Stream::new(&pool, CodecConfig::default());
-    let Outcome::Frames(mut frames) = stream.receive(&dense(20_000)) else { panic!("it fits") };
+    let Progress::Frames(mut frames) = stream.receive(&dense(20_000)) else { panic!("it fits") };
     drop(stream);
     let free = |stats: PoolStats| stats.allocated_bytes == stats.free_bytes;
     assert!(!free(pool.stats()));

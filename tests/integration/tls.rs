@@ -19,7 +19,7 @@ use tokio_rustls::rustls::{ClientConfig, HandshakeKind, RootCertStore};
 
 const LOCAL: &str = "127.0.0.1";
 
-type Stream = io::Result<TlsStream<DuplexStream>>;
+type End = io::Result<TlsStream<DuplexStream>>;
 
 fn with(config: &TlsConfig, set: impl FnOnce(&mut TlsConfig)) -> TlsConfig {
     let mut config = config.clone();
@@ -28,7 +28,7 @@ fn with(config: &TlsConfig, set: impl FnOnce(&mut TlsConfig)) -> TlsConfig {
 }
 
 /// Connects `client` to `server`. Returns both ends.
-async fn connect(server: &Tls, client: &Tls, from: &str) -> [Stream; 2] {
+async fn connect(server: &Tls, client: &Tls, from: &str) -> [End; 2] {
     let (near, far) = duplex(64 << 10);
     let from: IpAddr = from.parse().unwrap();
     let (accepted, connected) =
@@ -37,7 +37,7 @@ async fn connect(server: &Tls, client: &Tls, from: &str) -> [Stream; 2] {
 }
 
 /// Returns why a connection failed, or an empty text.
-fn reason(end: &Stream) -> String {
+fn reason(end: &End) -> String {
     end.as_ref().err().map(ToString::to_string).unwrap_or_default()
 }
 

@@ -18,8 +18,8 @@ use std::vec::IntoIter;
 /// How much memory the buffer keeps between two commits.
 pub(crate) const BUFFER_BYTES: usize = 256 << 10;
 
-/// A group of leaves ends at this size, because it keeps its old pages in memory.
-const GROUP_BYTES_MAX: usize = 256 << 10;
+/// A stretch of leaves ends at this size, because it keeps its old pages in memory.
+const STRETCH_BYTES_MAX: usize = 256 << 10;
 
 /// The editor writes its buffer at this size. Linux caches the pages of one write as a unit, and counts the unit
 /// as dirty when a later commit uses one of them again.
@@ -45,7 +45,7 @@ pub(crate) struct Editor<'a> {
 
 /// The items of neighbouring nodes that are written again.
 #[derive(Default)]
-struct Group {
+struct Stretch {
     items: Vec<Item>,
     /// The size of the items in a page.
     bytes: usize,
@@ -92,7 +92,7 @@ impl<'a> Editor<'a> {
             changes = self.change_level(tree, level, changes)?;
         }
         sort(&mut changes);
-        let mut root = Group::default();
+        let mut root = Stretch::default();
         root.merge(&tree.root, &mut changes.into_iter(), None)?;
         self.free(&tree.root);
         let mut items = root.items;
@@ -115,10 +115,10 @@ impl<'a> Editor<'a> {
         let mut changes = changes.into_iter();
         // The page of the last node that was changed.
         let mut done = None;
-        // A large leaf joins no group, because its value would be read and written for nothing.
+        // A large leaf joins no stretch, because its value would be read and written for nothing.
         let is_large = |at: &Cursor| level == 0 && at.page().is_some_and(|id| store.is_large(id));
         while let Some(Change { key, .. }) = changes.as_slice().first() {
-            let mut group = Group::default();
+            let mut stretch = Stretch::default();
             let first = Cursor::seek(store, tree, level, Some(key))?;
             if level == 0 && self.change_large_leaf(tree, &first, &mut changes, &mut above)? {
                 done = first.page();
@@ -127,8 +127,8 @@ impl<'a> Editor<'a> {
             let mut cursor = first.clone();
             loop {
                 let node = self.remove(tree, &cursor, &mut above)?;
-                group.merge(&node, &mut changes, cursor.end())?;
-                let (is_small, page) = (group.is_small(level, store.page_bytes), cursor.page());
+                stretch.merge(&node, &mut changes, cursor.end())?;
+                let (is_small, page) = (stretch.is_small(level, store.page_bytes), cursor.page());
                 if !is_small && changes.as_slice().is_empty() {
                     break;
                 }
@@ -140,19 +140,19 @@ impl<'a> Editor<'a> {
                         && !is_large(&before)
                     {
                         let node = self.remove(tree, &before, &mut above)?;
-                        group.items.splice(..0, (0..node.count).map(|index| node.item(index)));
+                        stretch.items.splice(..0, (0..node.count).map(|index| node.item(index)));
                     }
                     break;
                 }
                 let is_next = changes.as_slice().first().is_some_and(|it| cursor.covers(&it.key));
-                // Only groups of leaves end early. A branch with one child must be able to join its neighbour.
-                let is_full = level == 0 && group.bytes >= GROUP_BYTES_MAX;
+                // Only stretches of leaves end early. A branch with one child must be able to join its neighbour.
+                let is_full = level == 0 && stretch.bytes >= STRETCH_BYTES_MAX;
                 if is_large(&cursor) || !is_small && (!is_next || is_full) {
                     done = page;
                     break;
                 }
             }
-            self.write_group(&group, &mut above)?;
+            self.write_stretch(&stretch, &mut above)?;
         }
         Ok(above)
     }
@@ -179,16 +179,17 @@ impl<'a> Editor<'a> {
             self.freed.push(pages);
             above.extend(cursor.key().map(|key| Change { key, action: Action::Delete }));
         }
-        let mut group = Group::default();
-        group.merge(&Page::empty(), changes, cursor.end())?;
-        self.write_group(&group, above)?;
+        let mut stretch = Stretch::default();
+        stretch.merge(&Page::empty(), changes, cursor.end())?;
+        self.write_stretch(&stretch, above)?;
         Ok(true)
     }
 
-    /// Writes the items of a group to new nodes, and adds these to their parent.
-    fn write_group(&mut self, group: &Group, above: &mut Vec<Change>) -> Result<(), Error> {
-        if !group.items.is_empty() {
-            let nodes = self.write_nodes(&group.items, group.is_append && !group.has_shrunk)?;
+    /// Writes the items of a stretch to new nodes, and adds these to their parent.
+    fn write_stretch(&mut self, stretch: &Stretch, above: &mut Vec<Change>) -> Result<(), Error> {
+        if !stretch.items.is_empty() {
+            let nodes =
+                self.write_nodes(&stretch.items, stretch.is_append && !stretch.has_shrunk)?;
             above.extend(nodes.into_iter().map(put));
         }
         Ok(())
@@ -344,7 +345,7 @@ pub(crate) fn split(items: &[Item], page_bytes: usize, is_append: bool) -> Vec<u
     ends
 }
 
-impl Group {
+impl Stretch {
     /// Appends the items of a node, with the changes of keys before `end`.
     fn merge(
         &mut self,

@@ -9,9 +9,9 @@ use crate::store::Store;
 use crate::tree::{Cursor, Tree};
 use bytes::Bytes;
 
-/// Leaves are packed in groups of this size. The last leaf of each group may stay almost empty.
-const GROUP_BYTES: usize = 1 << 20;
-/// A group is written again only if that saves more than its size divided by this number.
+/// Leaves are packed in stretches of this size. The last leaf of each stretch may stay almost empty.
+const STRETCH_BYTES: usize = 1 << 20;
+/// A stretch is written again only if that saves more than its size divided by this number.
 const SAVING_PARTS: usize = 64;
 /// The largest leaf for two values. Larger values lose less than 2 % in leaves of their own.
 const PAIR_BYTES_MAX: usize = 256 << 10;
@@ -33,7 +33,7 @@ pub(crate) fn pack(
     let (mut read_bytes, mut written_bytes, mut has_next) = (0, 0, true);
     while has_next && written_bytes < step_bytes && read_bytes < READ_FACTOR * step_bytes {
         let (mut leaves, mut old_pages) = (Vec::new(), 0);
-        while has_next && old_pages * store.page_bytes < GROUP_BYTES {
+        while has_next && old_pages * store.page_bytes < STRETCH_BYTES {
             let leaf = cursor.check_keys(ahead.leaf(store, tree, &cursor)?)?;
             let key = cursor.key().unwrap_or_default();
             // The editor joins neighbouring branches when it writes them.

@@ -72,7 +72,7 @@ pub(crate) enum Next<B> {
     Nothing,
     /// The trailers of a successful call.
     Success,
-    Part(Answer<B>),
+    Piece(Answer<B>),
 }
 
 /// A call that is being answered.
@@ -96,8 +96,8 @@ pub(crate) enum Answer<B> {
     Body(B),
 }
 
-/// A part of an answer.
-pub(crate) enum Part {
+/// A piece of an answer.
+pub(crate) enum Piece {
     Head { head: response::Parts, is_last: bool },
     Data(Bytes),
     Trailers(HeaderMap),
@@ -105,34 +105,34 @@ pub(crate) enum Part {
     Failed,
 }
 
-/// Waits for the next part of an answer.
-pub(crate) struct NextPart<B> {
+/// Waits for the next piece of an answer.
+pub(crate) struct NextPiece<B> {
     pub(crate) stream: u32,
-    /// `None` after the part was returned.
+    /// `None` after the piece was returned.
     pub(crate) answer: Option<Answer<B>>,
 }
 
-impl<B: Body<Data = Bytes> + Unpin> Future for NextPart<B> {
-    type Output = Option<(u32, Answer<B>, Part)>;
+impl<B: Body<Data = Bytes> + Unpin> Future for NextPiece<B> {
+    type Output = Option<(u32, Answer<B>, Piece)>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let part = match &mut self.answer {
+        let piece = match &mut self.answer {
             None => return Poll::Ready(None),
             Some(Answer::Response(response)) => {
                 let (head, body) = ready!(response.as_mut().poll(cx)).into_parts();
                 let is_last = body.is_end_stream();
                 self.answer = Some(Answer::Body(body));
-                Part::Head { head, is_last }
+                Piece::Head { head, is_last }
             }
             Some(Answer::Body(body)) => match ready!(Pin::new(body).poll_frame(cx)) {
-                None => Part::End,
-                Some(Err(_)) => Part::Failed,
+                None => Piece::End,
+                Some(Err(_)) => Piece::Failed,
                 Some(Ok(frame)) => match frame.into_data() {
-                    Ok(data) => Part::Data(data),
-                    Err(frame) => frame.into_trailers().map_or(Part::Failed, Part::Trailers),
+                    Ok(data) => Piece::Data(data),
+                    Err(frame) => frame.into_trailers().map_or(Piece::Failed, Piece::Trailers),
                 },
             },
         };
-        Poll::Ready(self.answer.take().map(|answer| (self.stream, answer, part)))
+        Poll::Ready(self.answer.take().map(|answer| (self.stream, answer, piece)))
     }
 }

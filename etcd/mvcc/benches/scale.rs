@@ -71,7 +71,7 @@ fn compact(store: &Store, keys: usize, name: &str) {
             }
         }
     });
-    // The longest step finds the records to hash. It locks the store for 1000 keys at a time.
+    // The longest step finds the rows to hash. It locks the store for 1000 keys at a time.
     println!("{steps} steps, the longest took {longest:?}");
 }
 
@@ -132,7 +132,7 @@ fn main() {
 
     compact(&store, keys, "compact");
     (0..10_000).for_each(|number| put(&store, number, 0));
-    // Most records are now older than the last compaction.
+    // Most rows are now older than the last compaction.
     compact(&store, keys, "compact again");
     let revision = store.revision();
     store.commit().unwrap();

@@ -1,9 +1,9 @@
 //! Removing versions that nobody can read any more.
 //!
-//! A compaction takes effect at once: older revisions cannot be read. Then the records are hashed,
+//! A compaction takes effect at once: older revisions cannot be read. Then the rows are hashed,
 //! and the old versions removed, in small steps between writes.
 
-use crate::hash::{Hashing, RecordsHash};
+use crate::hash::{Hashing, RowsHash};
 use crate::revision::Revision;
 use crate::survivors::Survivors;
 use bytes::Bytes;
@@ -25,7 +25,7 @@ pub(crate) struct Compaction {
     /// the pass removes.
     pub(crate) next: Vec<(i64, Arc<()>)>,
     /// The hashes of the last compactions, oldest first.
-    pub(crate) hashes: VecDeque<RecordsHash>,
+    pub(crate) hashes: VecDeque<RowsHash>,
     /// The computation of the first missing hash.
     pub(crate) hashing: Option<Hashing>,
     /// The checksums from the hash of the last compaction. The next hash uses them instead of the file.

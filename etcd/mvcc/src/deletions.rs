@@ -4,10 +4,10 @@
 //! long. Its keys are deleted with a single entry instead: *all keys of lease L are deleted at
 //! revision R*. From then on, reads take the versions that are attached to L, and older than R, for
 //! deleted. The index is changed later, in small steps, or when a key is written again. The next
-//! commit writes a record for each key, as always.
+//! commit writes a row for each key, as always.
 
-use crate::record::{Record, deleted_pair};
 use crate::revision::Revision;
+use crate::row::{Row, deleted_pair};
 use std::sync::Arc;
 
 /// How many such leases there may be at once. Each read of a key with a lease looks at all of them.
@@ -41,9 +41,9 @@ impl Pending {
 }
 
 impl Deletions {
-    pub(crate) fn record(&self, position: usize) -> Record {
+    pub(crate) fn row(&self, position: usize) -> Row {
         let pair = deleted_pair(&self.keys[position]);
-        Record { revision: self.revision_at(position), deleted: true, pair }
+        Row { revision: self.revision_at(position), deleted: true, pair }
     }
 
     fn revision_at(&self, position: usize) -> Revision {

@@ -68,12 +68,12 @@ pub enum Error {
     /// After an incomplete change or commit, all later changes and commits return this error.
     #[error("the store has failed: {0}")]
     Failed(String),
-    /// A record of the database is not valid.
-    #[error("invalid record in bucket {bucket}: {reason} (key {key:02x?})")]
+    /// A row of the database is not valid.
+    #[error("invalid row in bucket {bucket}: {reason} (key {key:02x?})")]
     Invalid {
-        /// The bucket of the record.
+        /// The bucket of the row.
         bucket: &'static str,
-        /// The key of the record.
+        /// The key of the row.
         key: Vec<u8>,
         /// What is wrong.
         reason: &'static str,

@@ -57,13 +57,13 @@ pub(crate) fn hash_of(pair: Option<Summary>) -> u64 {
     bits ^ (bits >> 31)
 }
 
-/// The hash of the records up to a revision.
+/// The hash of the rows up to a revision.
 #[derive(Clone, Debug)]
-pub(crate) struct RecordsHash {
+pub(crate) struct RowsHash {
     /// `None` if it is not computed yet.
     pub(crate) hash: Option<u32>,
     pub(crate) last: i64,
-    /// The revision of the previous compaction. Older records are hashed only if they are visible at `last`.
+    /// The revision of the previous compaction. Older rows are hashed only if they are visible at `last`.
     pub(crate) compacted: i64,
     /// Whether a deletion at `last` counts as a visible key, as in etcd.
     pub(crate) is_compaction: bool,
@@ -72,29 +72,29 @@ pub(crate) struct RecordsHash {
     pub(crate) replacements: u64,
 }
 
-/// The computation of a [`RecordsHash`] in steps.
+/// The computation of a [`RowsHash`] in steps.
 #[derive(Debug)]
 pub(crate) struct Hashing {
-    pub(crate) target: RecordsHash,
+    pub(crate) target: RowsHash,
     /// `None` before the first step.
     pub(crate) selection: Option<Selection>,
-    /// The last record so far.
+    /// The last row so far.
     pub(crate) position: Revision,
     pub(crate) hash: u32,
     /// The runs after `position` that the previous compaction has kept.
     pub(crate) known: VecDeque<Run>,
-    /// Whether a step has ended while it read the records of the first known run.
+    /// Whether a step has ended while it read the rows of the first known run.
     pub(crate) is_inside_run: bool,
     /// The runs up to `position` that this compaction keeps. `None` if this hash does not collect them.
     pub(crate) survivors: Option<Survivors>,
 }
 
-/// What the index says about the records of a hash. Both lists are in order.
+/// What the index says about the rows of a hash. Both lists are in order.
 #[derive(Debug)]
 pub(crate) struct Selection {
-    /// The old records that are not hashed.
+    /// The old rows that are not hashed.
     pub(crate) hidden: Vec<Revision>,
-    /// The visible records that are newer than the previous compaction. Empty if the hash collects no survivors.
+    /// The visible rows that are newer than the previous compaction. Empty if the hash collects no survivors.
     pub(crate) new: Vec<Revision>,
 }
 

@@ -1,12 +1,12 @@
-//! Computes the hash of the records up to a revision, in short steps.
+//! Computes the hash of the rows up to a revision, in short steps.
 
 use crate::error::Error;
-use crate::hash::{Hashing, RecordsHash, Selection};
+use crate::hash::{Hashing, RowsHash, Selection};
 use crate::index::Key;
 use crate::key_range::{End, KeyRange};
 use crate::read::KEYS_PER_LOCK;
-use crate::record::invalid_key;
 use crate::revision::Revision;
+use crate::row::invalid_key;
 use crate::schema;
 use crate::state::State;
 use crate::store::Shared;
@@ -17,18 +17,18 @@ use std::ops::Bound;
 
 /// A step ends after it has read this many bytes.
 const STEP_BYTES: usize = if cfg!(test) { 4 << 10 } else { 1 << 20 };
-/// A step adds this many bytes to its count for each record and each known run, because they take time too.
-const RECORD_BYTES: usize = 1 << 10;
+/// A step adds this many bytes to its count for each row and each known run, because they take time too.
+const ROW_BYTES: usize = 1 << 10;
 const KNOWN_RUN_BYTES: usize = 256;
 
-impl RecordsHash {
+impl RowsHash {
     pub(crate) fn new(state: &State, last: i64, is_compaction: bool) -> Self {
         let (compacted, replacements) = (state.compacted, state.replacements);
         let reader = Some(state.readers.clone());
         Self { hash: None, last, compacted, is_compaction, reader, replacements }
     }
 
-    /// Finds the old records that are not visible at a revision. With `needs_new`, also finds the new records that are
+    /// Finds the old rows that are not visible at a revision. With `needs_new`, also finds the new rows that are
     /// visible. The second result says whether any key is visible.
     fn select_at(
         &self,
@@ -76,8 +76,8 @@ impl RecordsHash {
 }
 
 impl Hashing {
-    /// Begins a hash that reads all records.
-    pub(crate) fn new(target: RecordsHash) -> Self {
+    /// Begins a hash that reads all rows.
+    pub(crate) fn new(target: RowsHash) -> Self {
         let (hash, position) =
             (crc32c::crc32c(schema::KEY.as_bytes()), Revision { main: 0, sub: 0 });
         Self {
@@ -91,24 +91,24 @@ impl Hashing {
         }
     }
 
-    /// Begins the hash of a compaction. It reads only the records whose checksums are not in `before`, and collects
+    /// Begins the hash of a compaction. It reads only the rows whose checksums are not in `before`, and collects
     /// the checksums for the next compaction.
-    pub(crate) fn after(before: Option<Survivors>, target: RecordsHash) -> Self {
+    pub(crate) fn after(before: Option<Survivors>, target: RowsHash) -> Self {
         let before = before.filter(|before| before.revision == target.compacted);
         let known = before.map(|before| before.runs.into()).unwrap_or_default();
         let survivors = Some(Survivors { revision: target.last, runs: Vec::new() });
         Self { known, survivors, ..Self::new(target) }
     }
 
-    /// Hashes some records. The file must have all records up to the last revision.
+    /// Hashes some rows. The file must have all rows up to the last revision.
     pub(crate) fn advance(&mut self, shared: &Shared) -> Result<(), Error> {
         let Some(selection) = self.selection.take() else { return self.select(shared) };
-        let records = shared.read_same(self.target.replacements)?.saved.records.clone();
+        let rows = shared.read_same(self.target.replacements)?.saved.rows.clone();
         let mut bytes = 0;
         while bytes < STEP_BYTES && self.target.hash.is_none() {
             let Some(&run) = self.known.front() else {
                 let end = Revision { main: self.target.last, sub: u32::MAX };
-                if self.read(&records, &selection, end, &mut bytes)? {
+                if self.read(&rows, &selection, end, &mut bytes)? {
                     (self.target.hash, self.target.reader) = (Some(self.hash), None);
                 }
                 break;
@@ -116,11 +116,11 @@ impl Hashing {
             let hidden = &selection.hidden;
             let next_hidden = hidden.get(hidden.partition_point(|at| *at <= self.position));
             let is_whole = !self.is_inside_run && next_hidden.is_none_or(|at| *at > run.last());
-            if run.has_one_record || is_whole {
+            if run.has_one_row || is_whole {
                 if hidden.binary_search(&run.last()).is_err() {
                     self.add(run);
                 }
-            } else if !self.read(&records, &selection, run.last(), &mut bytes)? {
+            } else if !self.read(&rows, &selection, run.last(), &mut bytes)? {
                 self.is_inside_run = true;
                 break;
             }
@@ -136,7 +136,7 @@ impl Hashing {
         let (target, needs_new) = (&self.target, self.survivors.is_some());
         let (mut selection, has_keys) = target.select_at(target.last, needs_new, shared)?;
         if !has_keys {
-            // In this case etcd also hashes the records that were replaced after the compaction.
+            // In this case etcd also hashes the rows that were replaced after the compaction.
             selection = target.select_at(target.compacted, false, shared)?.0;
             self.survivors = None;
         }
@@ -144,20 +144,20 @@ impl Hashing {
         Ok(())
     }
 
-    /// Hashes the next records up to `end`, and counts their `bytes`. Returns false if the step ends before `end`.
+    /// Hashes the next rows up to `end`, and counts their `bytes`. Returns false if the step ends before `end`.
     fn read(
         &mut self,
-        records: &Bucket,
+        rows: &Bucket,
         selection: &Selection,
         end: Revision,
         bytes: &mut usize,
     ) -> Result<bool, Error> {
         let (start, end) = (self.position.key(true), end.key(true));
-        for record in records.range((Bound::Excluded(&start[..]), Bound::Included(&end[..]))) {
+        for row in rows.range((Bound::Excluded(&start[..]), Bound::Included(&end[..]))) {
             if *bytes >= STEP_BYTES {
                 return Ok(false);
             }
-            let (key, pair) = record?;
+            let (key, pair) = row?;
             let (at, deleted) = Revision::decode(&key).ok_or_else(|| invalid_key(&key))?;
             let is_old = at.main <= self.target.compacted;
             let is_visible = match is_old {
@@ -170,12 +170,12 @@ impl Hashing {
                 self.hash = crc32c::crc32c_append(crc32c::crc32c_append(self.hash, &key), &pair);
             }
             self.position = at;
-            *bytes += RECORD_BYTES + pair.len();
+            *bytes += ROW_BYTES + pair.len();
         }
         Ok(true)
     }
 
-    /// Hashes records that the compaction keeps.
+    /// Hashes rows that the compaction keeps.
     fn add(&mut self, run: Run) {
         self.hash = run.append_to(self.hash);
         self.survivors.iter_mut().for_each(|survivors| survivors.push(run));
@@ -213,13 +213,13 @@ mod tests {
             for _ in 0..25 {
                 let _ = store.grant_lease(7, 100, Duration::ZERO);
                 (0..random.usize(1..40)).for_each(|_| change(&store, &mut random));
-                // A reader keeps the old records of several compactions in the file.
+                // A reader keeps the old rows of several compactions in the file.
                 if random.u8(..4) == 0 {
                     reader = reader.xor(Some(store.view()));
                 }
                 let revision = (store.revision() - random.i64(0..10)).max(1);
                 if store.compact(revision).is_ok() {
-                    // Until the compaction has its hash, this call reads all records.
+                    // Until the compaction has its hash, this call reads all rows.
                     expected.push((revision, store.hash_kv(revision).unwrap().hash));
                 }
                 if expected.len() > 3 || random.bool() {
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_compaction_does_not_read_old_records() {
+    fn a_later_compaction_does_not_read_old_rows() {
         let file = tempfile::tempfile().unwrap();
         let store = store_in(file.try_clone().unwrap());
         let put_and_compact = |first: u8| {
@@ -246,11 +246,11 @@ mod tests {
             finish(&store);
         };
         put_and_compact(100);
-        // A read of the damaged record would fail.
+        // A read of the damaged row would fail.
         let mut bytes = vec![0; usize::try_from(file.metadata().unwrap().len()).unwrap()];
         file.read_exact_at(&mut bytes, 0).unwrap();
-        let record = bytes.windows(1000).position(|bytes| bytes == [104; 1000]).unwrap();
-        file.write_all_at(b"x", record as u64).unwrap();
+        let row = bytes.windows(1000).position(|bytes| bytes == [104; 1000]).unwrap();
+        file.write_all_at(b"x", row as u64).unwrap();
         put_and_compact(110);
         assert_eq!(store.hashed_compactions(), [11, 21]);
         assert!(store.hash_kv(0).is_err(), "the hash of another revision reads the file");

@@ -2,7 +2,7 @@
 
 use crate::compaction::Compaction;
 use crate::error::Error;
-use crate::hash::{Hashing, RecordsHash};
+use crate::hash::{Hashing, RowsHash};
 use crate::schema;
 use crate::state::State;
 use crate::store::Store;
@@ -12,7 +12,7 @@ use crate::store::Store;
 pub struct HashKv {
     /// The hash.
     pub hash: u32,
-    /// The revision up to which the records were hashed.
+    /// The revision up to which the rows were hashed.
     pub hash_revision: i64,
     /// The revision of the last compaction, or -1. Hashes with different ones cannot be compared.
     pub compact_revision: i64,
@@ -48,7 +48,7 @@ impl Store {
             Some(known) => known.clone(),
             None if revision > current => return Err(Error::FutureRevision),
             None if (1..state.compacted).contains(&revision) => return Err(Error::Compacted),
-            None => RecordsHash::new(&state, if revision <= 0 { current } else { revision }, false),
+            None => RowsHash::new(&state, if revision <= 0 { current } else { revision }, false),
         };
         let is_saved = target.last <= state.saved.revision;
         drop(state);
@@ -62,7 +62,7 @@ impl Store {
                 None => hashing.advance(&self.shared)?,
             }
         };
-        let RecordsHash { last, compacted, .. } = hashing.target;
+        let RowsHash { last, compacted, .. } = hashing.target;
         Ok(HashKv { hash, hash_revision: last, compact_revision: compacted, revision: current })
     }
 
@@ -100,14 +100,14 @@ impl Store {
         Ok(hash)
     }
 
-    /// Hashes some records for the oldest compaction without a hash. Returns whether it did.
+    /// Hashes some rows for the oldest compaction without a hash. Returns whether it did.
     pub(crate) fn hash_some(&self) -> bool {
         let mut state = self.shared.write();
         let saved = state.saved.revision;
         let Compaction { hashes, hashing, survivors, .. } = &mut state.compaction;
-        // Later records are not in the file yet. They are hashed after the next commit.
+        // Later rows are not in the file yet. They are hashed after the next commit.
         let mut missing = hashes.iter().filter(|hash| hash.hash.is_none() && hash.last <= saved);
-        let begin = |target: &RecordsHash| Hashing::after(survivors.take(), target.clone());
+        let begin = |target: &RowsHash| Hashing::after(survivors.take(), target.clone());
         let next = hashing.take().or_else(|| missing.next().map(begin));
         drop(state);
         let Some(mut next) = next else { return false };
@@ -135,7 +135,7 @@ const COMPACTIONS_MAX: usize = 10;
 impl State {
     /// Schedules the hash of a compaction. Call this before the compaction begins.
     pub(crate) fn hash_compaction(&mut self, revision: i64) {
-        let hash = RecordsHash::new(self, revision, true);
+        let hash = RowsHash::new(self, revision, true);
         let hashes = &mut self.compaction.hashes;
         if hashes.len() == COMPACTIONS_MAX && hashes[0].hash.is_some() {
             hashes.pop_front();
@@ -169,7 +169,7 @@ mod tests {
             steps += 1;
         }
         assert!(steps > 3 && !store.is_compacting());
-        // The next hash also contains records of compacted revisions.
+        // The next hash also contains rows of compacted revisions.
         put(&store, "a", 0);
         let before = store.hash_kv(revision + 1).unwrap();
         store.compact(revision + 1).unwrap();
@@ -194,7 +194,7 @@ mod tests {
             put(&store, "a", 0);
             store.compact(store.revision()).unwrap();
         }
-        assert!(!store.clean_up(), "the records are not in the file");
+        assert!(!store.clean_up(), "the rows are not in the file");
         finish(&store);
         assert!(!store.is_compacting());
     }

@@ -46,7 +46,7 @@ impl Store {
         let ttl_min = self.shared.options.lease_ttl_min;
         let state = &mut *self.shared.write();
         let lease = state.leases.grant(id, ttl, ttl_min)?;
-        state.unsaved.set(schema::LEASE, bucket_key(id), Some(lease.record(id).into()));
+        state.unsaved.set(schema::LEASE, bucket_key(id), Some(lease.row(id).into()));
         if let Some(clock) = &mut *self.shared.clock() {
             clock.add(id, lease, now().saturating_add(Duration::from_secs(lease.seconds())));
         }
@@ -86,7 +86,7 @@ impl Store {
             clock.set_checkpoint(id, remaining_ttl > 0);
         }
         if persist {
-            state.unsaved.set(schema::LEASE, bucket_key(id), Some(lease.record(id).into()));
+            state.unsaved.set(schema::LEASE, bucket_key(id), Some(lease.row(id).into()));
         }
     }
 

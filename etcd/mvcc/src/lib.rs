@@ -72,7 +72,7 @@
 // 4. What the main lock protects: state.
 // 5. The parts of the state and of the store: compaction, deletions, hash, hub, index, lease, loans,
 //    unsaved.
-// 6. Plain data and helpers: check, error, key_range, lock, messages, raft_thread, record, revision, schema.
+// 6. Plain data and helpers: check, error, key_range, lock, messages, raft_thread, revision, row, schema.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
@@ -111,8 +111,8 @@ mod range_reader;
 mod range_set;
 mod read;
 mod read_txn;
-mod record;
 mod revision;
+mod row;
 mod saved_versions;
 mod schema;
 mod settle;

@@ -4,7 +4,7 @@ use crate::compaction::Compaction;
 use crate::error::Error;
 use crate::hash::RunningHash;
 use crate::index::Index;
-use crate::lease::{LeaseRecord, Leases};
+use crate::lease::{LeaseRow, Leases};
 use crate::revision::Revision;
 use crate::state::{Saved, State, WrittenKeys};
 use crate::unsaved::Unsaved;
@@ -39,13 +39,13 @@ impl State {
         };
         // Keys refer to leases, so the leases come first.
         state.load_leases(lease_ttl_min)?;
-        state.load_records()?;
+        state.load_rows()?;
         // Now hardly any page is left to read.
         state.is_verified = state.database.verify()?;
         let snapshot = state.saved.snapshot.clone();
         let finished = compaction_revision(&snapshot, schema::FINISHED_COMPACTION)?;
         let scheduled = compaction_revision(&snapshot, schema::SCHEDULED_COMPACTION)?;
-        // A compaction may have removed the last records.
+        // A compaction may have removed the last rows.
         state.revision = state.revision.max(finished.unwrap_or(0)).max(scheduled.unwrap_or(0));
         state.saved.revision = state.revision;
         state.hash.finish_revision();
@@ -63,7 +63,7 @@ impl State {
         };
         for lease in leases.range(..) {
             let (key, value) = lease?;
-            let lease = LeaseRecord::decode(value).map_err(|_| Error::Invalid {
+            let lease = LeaseRow::decode(value).map_err(|_| Error::Invalid {
                 bucket: schema::LEASE,
                 key: key.to_vec(),
                 reason: "not a lease",
@@ -74,8 +74,8 @@ impl State {
     }
 
     /// Builds the index.
-    fn load_records(&mut self) -> Result<(), Error> {
-        saved_versions::for_each(&self.saved.records.clone(), |key, mut version| {
+    fn load_rows(&mut self) -> Result<(), Error> {
+        saved_versions::for_each(&self.saved.rows.clone(), |key, mut version| {
             if self.leases.get(version.latest.lease).is_none() {
                 version.latest.lease = 0;
             }

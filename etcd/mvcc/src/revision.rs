@@ -1,4 +1,4 @@
-//! Revisions, and the keys of stored records.
+//! Revisions, and the keys of stored rows.
 
 use std::fmt;
 use std::ops::Deref;
@@ -16,33 +16,33 @@ pub(crate) struct Revision {
 /// The highest revision that a file may contain. Adding 1 to a revision cannot overflow.
 const MAIN_MAX: i64 = i64::MAX / 2;
 
-/// The key of a record in the bucket `key`.
+/// The key of a row in the bucket `key`.
 ///
 /// ```text
-/// 8 bytes main revision | '_' | 8 bytes sub-revision | 't' if the record is a deletion
+/// 8 bytes main revision | '_' | 8 bytes sub-revision | 't' if the row is a deletion
 /// ```
 ///
-/// Both numbers are big-endian, so records are in the order of their revisions.
+/// Both numbers are big-endian, so rows are in the order of their revisions.
 #[derive(Clone, Copy)]
-pub(crate) struct RecordKey {
-    bytes: [u8; RECORD_KEY_BYTES_MAX],
+pub(crate) struct RowKey {
+    bytes: [u8; ROW_KEY_BYTES_MAX],
     len: u8,
 }
 
 /// The size of the key of a deletion. Other keys are one byte shorter.
-pub(crate) const RECORD_KEY_BYTES_MAX: usize = 18;
+pub(crate) const ROW_KEY_BYTES_MAX: usize = 18;
 
 impl Revision {
-    pub(crate) fn key(self, deleted: bool) -> RecordKey {
-        let mut bytes = [0; RECORD_KEY_BYTES_MAX];
+    pub(crate) fn key(self, deleted: bool) -> RowKey {
+        let mut bytes = [0; ROW_KEY_BYTES_MAX];
         bytes[..8].copy_from_slice(&self.main.to_be_bytes());
         bytes[8] = b'_';
         bytes[9..17].copy_from_slice(&u64::from(self.sub).to_be_bytes());
         bytes[17] = b't';
-        RecordKey { bytes, len: if deleted { 18 } else { 17 } }
+        RowKey { bytes, len: if deleted { 18 } else { 17 } }
     }
 
-    /// Decodes a key. Returns the revision, and whether the record is a deletion.
+    /// Decodes a key. Returns the revision, and whether the row is a deletion.
     pub(crate) fn decode(key: &[u8]) -> Option<(Self, bool)> {
         let (main, rest) = key.split_first_chunk()?;
         let (sub, rest) = rest.strip_prefix(b"_")?.split_first_chunk()?;
@@ -53,7 +53,7 @@ impl Revision {
     }
 }
 
-impl Deref for RecordKey {
+impl Deref for RowKey {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
@@ -61,7 +61,7 @@ impl Deref for RecordKey {
     }
 }
 
-impl fmt::Debug for RecordKey {
+impl fmt::Debug for RowKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}", Revision::decode(self))
     }

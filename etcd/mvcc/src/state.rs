@@ -62,37 +62,37 @@ pub struct WrittenKeys {
 #[derive(Clone, Debug)]
 pub(crate) struct Saved {
     pub(crate) snapshot: Snapshot,
-    pub(crate) records: Bucket,
-    /// All records up to this revision are in the file, and no others.
+    pub(crate) rows: Bucket,
+    /// All rows up to this revision are in the file, and no others.
     pub(crate) revision: i64,
 }
 
 impl Saved {
-    /// Returns the last commit of a database, which has all records up to `revision`.
+    /// Returns the last commit of a database, which has all rows up to `revision`.
     pub(crate) fn new(database: &Database, revision: i64) -> Result<Self, Error> {
         let snapshot = database.snapshot();
-        let records = snapshot
+        let rows = snapshot
             .bucket(schema::KEY.as_bytes())?
             .ok_or_else(|| Error::Failed("the bucket of the keys is missing".into()))?;
-        Ok(Self { snapshot, records, revision })
+        Ok(Self { snapshot, rows, revision })
     }
 
-    /// Returns a clone that reads its records in this way.
+    /// Returns a clone that reads its rows in this way.
     pub(crate) fn reading(&self, on_miss: OnMiss) -> Self {
         let saved = self.clone();
         match on_miss {
             OnMiss::Wait => saved,
-            OnMiss::Fail => Self { records: saved.records.cached_only(), ..saved },
+            OnMiss::Fail => Self { rows: saved.rows.cached_only(), ..saved },
         }
     }
 
-    /// Returns a reader for several records.
+    /// Returns a reader for several rows.
     pub(crate) fn into_pairs(self) -> Pairs {
-        Pairs(self.records.into_lookup())
+        Pairs(self.rows.into_lookup())
     }
 }
 
-/// What a reader does if a record is not in memory.
+/// What a reader does if a row is not in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OnMiss {
     /// It waits for the disk.
@@ -101,16 +101,16 @@ pub(crate) enum OnMiss {
     Fail,
 }
 
-/// Reads records. It is fast in the order of the revisions.
+/// Reads rows. It is fast in the order of the revisions.
 pub(crate) struct Pairs(Lookup);
 
 impl Pairs {
-    /// Reads the record at a revision.
+    /// Reads the row at a revision.
     pub(crate) fn get(&mut self, revision: Revision, deleted: bool) -> Result<Bytes, Error> {
         self.get_in_page(revision, deleted).map(without_page)
     }
 
-    /// Reads the record at a revision without copying it. The record keeps its whole page in memory.
+    /// Reads the row at a revision without copying it. The row keeps its whole page in memory.
     pub(crate) fn get_in_page(
         &mut self,
         revision: Revision,
@@ -128,7 +128,7 @@ impl Pairs {
 }
 
 fn disappeared(key: &[u8]) -> Error {
-    Error::Invalid { bucket: schema::KEY, key: key.to_vec(), reason: "the record disappeared" }
+    Error::Invalid { bucket: schema::KEY, key: key.to_vec(), reason: "the row disappeared" }
 }
 
 /// The size from which a pair from the file is not copied.

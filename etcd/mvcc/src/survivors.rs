@@ -1,29 +1,29 @@
-//! The checksums of the records that the last compaction has kept.
+//! The checksums of the rows that the last compaction has kept.
 //!
-//! etcd's hash of a compaction is a CRC of nearly all records. Most of them were part of the hash before it too. CRCs
-//! can be joined, so the store keeps those of short runs of records, and reads only the runs that have changed.
+//! etcd's hash of a compaction is a CRC of nearly all rows. Most of them were part of the hash before it too. CRCs
+//! can be joined, so the store keeps those of short runs of rows, and reads only the runs that have changed.
 
 use crate::revision::Revision;
 
-/// A record of this size is a run of its own, and a run of this size takes no further records.
+/// A row of this size is a run of its own, and a run of this size takes no further rows.
 const RUN_BYTES: u32 = if cfg!(test) { 200 } else { 2 << 10 };
 
-/// The records that are visible at a revision, in the order of the file.
+/// The rows that are visible at a revision, in the order of the file.
 #[derive(Debug)]
 pub(crate) struct Survivors {
     pub(crate) revision: i64,
     pub(crate) runs: Vec<Run>,
 }
 
-/// Records that follow each other in a hash.
+/// Rows that follow each other in a hash.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Run {
-    /// The two parts of the last record's revision. With a `Revision`, a run would take 32 bytes instead of 24.
+    /// The two parts of the last row's revision. With a `Revision`, a run would take 32 bytes instead of 24.
     main: i64,
     sub: u32,
     crc: u32,
     bytes: u32,
-    pub(crate) has_one_record: bool,
+    pub(crate) has_one_row: bool,
 }
 
 impl Survivors {
@@ -31,7 +31,7 @@ impl Survivors {
         match self.runs.last_mut() {
             Some(last) if last.bytes.max(run.bytes) < RUN_BYTES => {
                 let (crc, bytes) = (run.append_to(last.crc), last.bytes + run.bytes);
-                *last = Run { crc, bytes, has_one_record: false, ..run };
+                *last = Run { crc, bytes, has_one_row: false, ..run };
             }
             _ => self.runs.push(run),
         }
@@ -39,11 +39,11 @@ impl Survivors {
 }
 
 impl Run {
-    /// Returns the run of one record, unless the record has 4 GiB or more.
+    /// Returns the run of one row, unless the row has 4 GiB or more.
     pub(crate) fn of(Revision { main, sub }: Revision, key: &[u8], pair: &[u8]) -> Option<Self> {
         let bytes = u32::try_from(key.len() + pair.len()).ok()?;
         let crc = crc32c::crc32c_append(crc32c::crc32c(key), pair);
-        Some(Self { main, sub, crc, bytes, has_one_record: true })
+        Some(Self { main, sub, crc, bytes, has_one_row: true })
     }
 
     pub(crate) const fn last(&self) -> Revision {
@@ -100,7 +100,7 @@ mod tests {
         for bits in 0..32 {
             let (before, crc, bytes) =
                 (random.u32(..), random.u32(..), random.u32(1 << 31..) >> bits);
-            let run = Run { main: 0, sub: 0, crc, bytes, has_one_record: true };
+            let run = Run { main: 0, sub: 0, crc, bytes, has_one_row: true };
             let expected = crc32c::crc32c_combine(before, crc, bytes as usize);
             assert_eq!(run.append_to(before), expected, "{bytes} bytes");
         }

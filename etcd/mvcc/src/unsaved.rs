@@ -2,8 +2,8 @@
 
 use crate::deletions::Deletions;
 use crate::loans::Loan;
-use crate::record::Record;
-use crate::revision::{RECORD_KEY_BYTES_MAX, RecordKey, Revision};
+use crate::revision::{ROW_KEY_BYTES_MAX, Revision, RowKey};
+use crate::row::Row;
 use crate::schema;
 use bytes::{Bytes, BytesMut};
 use raftwire_bolt::Batch;
@@ -15,8 +15,8 @@ use std::sync::{Arc, Weak};
 pub(crate) struct Unsaved {
     /// The changes of keys, in the order of their revisions.
     changes: Vec<Change>,
-    /// The records that the compaction removed.
-    removed: Vec<RecordKey>,
+    /// The rows that the compaction removed.
+    removed: Vec<RowKey>,
     /// The changes of other buckets. `None` deletes the key.
     others: BTreeMap<(&'static str, Bytes), Option<Bytes>>,
     /// The index and term of the last entry that was applied.
@@ -26,17 +26,17 @@ pub(crate) struct Unsaved {
     bytes: usize,
 }
 
-/// One or more records of the bucket `key`.
+/// One or more rows of the bucket `key`.
 #[derive(Clone, Debug)]
 enum Change {
-    One(Record),
+    One(Row),
     Many(Arc<Deletions>),
 }
 
 impl Unsaved {
-    pub(crate) fn push(&mut self, record: Record) {
-        self.bytes += record.pair.len();
-        self.changes.push(Change::One(record));
+    pub(crate) fn push(&mut self, row: Row) {
+        self.bytes += row.pair.len();
+        self.changes.push(Change::One(row));
     }
 
     pub(crate) fn push_deletions(&mut self, deletions: Arc<Deletions>) {
@@ -48,7 +48,7 @@ impl Unsaved {
         self.removed.push(revision.key(deleted));
     }
 
-    /// Returns the revisions of the records that the compaction removed.
+    /// Returns the revisions of the rows that the compaction removed.
     pub(crate) fn removed(&self) -> impl Iterator<Item = Revision> {
         self.removed.iter().filter_map(|key| Some(Revision::decode(key)?.0))
     }
@@ -67,7 +67,7 @@ impl Unsaved {
     pub(crate) fn pair(&self, revision: Revision) -> Option<&Bytes> {
         let found = self.changes.binary_search_by_key(&revision, Change::first);
         match &self.changes[found.ok()?] {
-            Change::One(record) => Some(&record.pair),
+            Change::One(row) => Some(&row.pair),
             Change::Many(_) => None,
         }
     }
@@ -86,10 +86,10 @@ impl Unsaved {
         changes.take_while(move |((name, _), _)| *name == bucket).map(|((_, key), v)| (key, v))
     }
 
-    /// Returns the records from revision `main` on.
-    pub(crate) fn since(&self, main: i64) -> impl Iterator<Item = Record> {
+    /// Returns the rows from revision `main` on.
+    pub(crate) fn since(&self, main: i64) -> impl Iterator<Item = Row> {
         let first = self.changes.partition_point(|change| change.first().main < main);
-        self.changes[first..].iter().flat_map(Change::records)
+        self.changes[first..].iter().flat_map(Change::rows)
     }
 
     /// Returns the revision of the last change of a key, or 0.
@@ -111,8 +111,8 @@ impl Unsaved {
     pub(crate) fn batch(&self) -> Batch {
         let mut batch = Batch::new();
         // All keys share an allocation.
-        let mut keys = BytesMut::with_capacity(self.changes.len() * RECORD_KEY_BYTES_MAX);
-        for Record { revision, deleted, pair } in self.since(0) {
+        let mut keys = BytesMut::with_capacity(self.changes.len() * ROW_KEY_BYTES_MAX);
+        for Row { revision, deleted, pair } in self.since(0) {
             keys.extend_from_slice(&revision.key(deleted));
             batch.put(schema::KEY, keys.split().freeze(), pair);
         }
@@ -137,21 +137,21 @@ impl Unsaved {
 }
 
 impl Change {
-    /// Returns the revision of the first record.
+    /// Returns the revision of the first row.
     fn first(&self) -> Revision {
         match self {
-            Self::One(record) => record.revision,
+            Self::One(row) => row.revision,
             Self::Many(deletions) => Revision { main: deletions.revision, sub: 0 },
         }
     }
 
-    fn records(&self) -> impl Iterator<Item = Record> {
+    fn rows(&self) -> impl Iterator<Item = Row> {
         let (one, many) = match self {
-            Self::One(record) => (Some(record.clone()), None),
+            Self::One(row) => (Some(row.clone()), None),
             Self::Many(deletions) => (None, Some(deletions)),
         };
         let many = many.into_iter().flat_map(|deletions| {
-            (0..deletions.keys.len()).map(|position| deletions.record(position))
+            (0..deletions.keys.len()).map(|position| deletions.row(position))
         });
         one.into_iter().chain(many)
     }

@@ -8,8 +8,8 @@ use crate::lease::Lease;
 use crate::lock::RwLockWriteGuard;
 use crate::messages::KeyValue;
 use crate::read::Source;
-use crate::record::{Record, deleted_pair, encode};
 use crate::revision::Revision;
+use crate::row::{Row, deleted_pair, encode};
 use crate::state::State;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -68,7 +68,7 @@ impl<'a> Changes<'a> {
         });
         state.replace(key, old, new);
         state.written.put += 1;
-        state.unsaved.push(Record { revision, deleted: false, pair });
+        state.unsaved.push(Row { revision, deleted: false, pair });
         revision.main
     }
 
@@ -88,7 +88,7 @@ impl<'a> Changes<'a> {
         let old = state.index.update(key, |_| Version::deleted(revision));
         state.replace(key, old, None);
         state.written.deleted += 1;
-        state.unsaved.push(Record { revision, deleted: true, pair: deleted_pair(key) });
+        state.unsaved.push(Row { revision, deleted: true, pair: deleted_pair(key) });
     }
 
     /// Deletes all keys of a lease, which was removed. There must be no other changes.

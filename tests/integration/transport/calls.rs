@@ -10,10 +10,10 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
-type Outcome = Result<Bytes, CallError>;
+type CallResult = Result<Bytes, CallError>;
 
 /// Calls member 2 in a task, without a deadline.
-pub(super) fn call(from: &Member, name: &'static str, request: Bytes) -> JoinHandle<Outcome> {
+pub(super) fn call(from: &Member, name: &'static str, request: Bytes) -> JoinHandle<CallResult> {
     let transport = from.transport.clone();
     tokio::spawn(async move { transport.call(MemberId(2), name, request, Duration::MAX).await })
 }
@@ -23,7 +23,7 @@ pub(super) fn echo(member: &Member) {
 }
 
 /// Returns the reason of a failed call, and whether its handler may have run.
-pub(super) async fn failure(call: JoinHandle<Outcome>) -> (String, bool) {
+pub(super) async fn failure(call: JoinHandle<CallResult>) -> (String, bool) {
     let error = call.await.unwrap().unwrap_err();
     assert!(error.to_string().ends_with(&format!("to member 2 failed: {}", error.kind)), "{error}");
     (error.kind.to_string(), error.may_have_run)

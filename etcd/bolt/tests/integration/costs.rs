@@ -140,7 +140,7 @@ fn a_commit_neither_reads_nor_rewrites_large_values() {
 
 #[test]
 fn a_small_last_leaf_does_not_join_one_that_the_commit_has_replaced() {
-    // The leaves before the last one are large ones, or about as many as make a full group.
+    // The leaves before the last one are large ones, or about as many as make a full stretch.
     for (bytes, counts) in [(50_000, 2..4), (1900, 270..290)] {
         for large in counts {
             let database = Counted::new().open();

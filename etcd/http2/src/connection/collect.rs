@@ -1,7 +1,7 @@
 //! Takes answers from the handler, in rounds.
 //!
 //! A round begins when half of the output is free. In each round, the data that has waited, the streams and the calls
-//! all get a part of the output. So none of them can keep the others waiting.
+//! all get a share of the output. So none of them can keep the others waiting.
 
 use super::messages::work_bytes;
 use super::receive::CALL_BYTES;
@@ -55,7 +55,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         }
         // Check this first, so that calls are answered even if the streams then use up the memory.
         let may_answer_calls = self.may_answer_calls();
-        let mut has_more = self.collect_parts(cx);
+        let mut has_more = self.collect_pieces(cx);
         if may_answer_calls {
             self.begin_calls();
             has_more |= self.collect_replies(cx);
@@ -64,14 +64,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     }
 
     /// Returns whether collecting stopped because the output is full.
-    fn collect_parts(&mut self, cx: &mut Context<'_>) -> bool {
+    fn collect_pieces(&mut self, cx: &mut Context<'_>) -> bool {
         let end = (self.output.len() + SHARE_BYTES).max(OUTPUT_BYTES_MAX - SHARE_BYTES);
         while self.output.len() < end
             && self.account.has_room_for_response()
-            && let Poll::Ready(Some(next)) = self.parts.poll_next_unpin(cx)
+            && let Poll::Ready(Some(next)) = self.pieces.poll_next_unpin(cx)
         {
-            if let Ok(Some((stream, answer, part))) = next {
-                self.part(stream, answer, part);
+            if let Ok(Some((stream, answer, piece))) = next {
+                self.piece(stream, answer, piece);
             }
         }
         self.output.len() >= end
@@ -101,7 +101,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     fn collect_replies(&mut self, cx: &mut Context<'_>) -> bool {
         self.pace = Pace::default();
         let end = (self.output.len() + SHARE_BYTES).max(OUTPUT_BYTES_MAX);
-        let parts = self.parts.len();
+        let pieces = self.pieces.len();
         while let Poll::Ready(Some(reply)) = self.calls.poll_next_unpin(cx) {
             // The client may have canceled the call.
             if let Ok((stream, reply)) = reply {
@@ -111,15 +111,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                 break;
             }
         }
-        // Nothing wakes the task for a new part before its first poll.
-        self.output.len() >= end || self.parts.len() > parts
+        // Nothing wakes the task for a new piece before its first poll.
+        self.output.len() >= end || self.pieces.len() > pieces
     }
 
     /// Frees what canceled requests hold. A poll does that too, but there is none while the client does not read.
     pub(super) fn drop_canceled(&mut self) {
         if std::mem::take(&mut self.canceled_bytes) > 0 {
             drop_aborted(&mut self.calls);
-            drop_aborted(&mut self.parts);
+            drop_aborted(&mut self.pieces);
         }
     }
 }

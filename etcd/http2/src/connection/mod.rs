@@ -29,7 +29,7 @@ pub(crate) use clock::Pace;
 use self::streams::StreamLimit;
 use crate::budget::Account;
 use crate::frame::{self, Head};
-use crate::stream::{Call, NextPart, Stream};
+use crate::stream::{Call, NextPiece, Stream};
 use crate::{Error, Handler, Limits, PREFACE, hpack};
 use bytes::{Buf, BufMut, BytesMut};
 use clock::Clock;
@@ -56,7 +56,7 @@ const READ_BYTES: usize = 4 << 10;
 /// The buffer for frames to send is freed when it is empty, if it is larger than this.
 const OUTPUT_BYTES_KEPT: usize = 16 << 10;
 
-/// How many parts of the output one write takes.
+/// How many slices of the output one write takes.
 const SLICES_MAX: usize = 64;
 
 /// How often a connection reads before the other tasks of the thread run.
@@ -206,7 +206,7 @@ struct Connection<S, H: Handler> {
     has_received_data: bool,
     /// How many bytes have arrived since the last WINDOW_UPDATE for the connection.
     received_bytes: usize,
-    /// The streams whose handlers have read a part of the request, and how many bytes.
+    /// The streams whose handlers have read a piece of the request, and how many bytes.
     taken: UnboundedReceiver<(u32, usize)>,
     taken_sender: UnboundedSender<(u32, usize)>,
 
@@ -214,8 +214,8 @@ struct Connection<S, H: Handler> {
     waiting_calls: VecDeque<u32>,
     quota: Quota,
     calls: FuturesUnordered<Abortable<Call<H::Body>>>,
-    parts: FuturesUnordered<Abortable<NextPart<H::Body>>>,
-    /// How many bytes the canceled requests in `calls` and `parts` hold at most.
+    pieces: FuturesUnordered<Abortable<NextPiece<H::Body>>>,
+    /// How many bytes the canceled requests in `calls` and `pieces` hold at most.
     canceled_bytes: usize,
 
     /// Frames that were not written.
@@ -230,7 +230,7 @@ struct Connection<S, H: Handler> {
     window: i64,
     /// How much data the client accepts on a new stream.
     stream_window: i64,
-    /// Streams with data that the client accepts. They take turns, and each sends one part per turn.
+    /// Streams with data that the client accepts. They take turns, and each sends one piece per turn.
     queue: VecDeque<u32>,
     /// How many responses to calls the client has not read completely.
     unread_responses: usize,
@@ -287,7 +287,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             waiting_calls: VecDeque::new(),
             quota: Quota::new(&limits.budget),
             calls: FuturesUnordered::new(),
-            parts: FuturesUnordered::new(),
+            pieces: FuturesUnordered::new(),
             canceled_bytes: 0,
             output,
             pings: Pings::default(),

@@ -45,15 +45,15 @@ impl Output {
         }
     }
 
-    /// Returns the bytes in order. No part is empty.
-    fn parts(&self) -> impl Iterator<Item = &[u8]> {
+    /// Returns the bytes in order. No slice is empty.
+    fn slices(&self) -> impl Iterator<Item = &[u8]> {
         let (mut before, last) = self.frames.split_at(self.before_last);
         let lent = self.lent.iter().flat_map(move |(bytes, payload)| {
             let frames;
             (frames, before) = before.split_at(*bytes);
             [frames, &payload[..]]
         });
-        lent.chain([last]).filter(|part| !part.is_empty())
+        lent.chain([last]).filter(|slice| !slice.is_empty())
     }
 }
 
@@ -63,11 +63,15 @@ impl Buf for Output {
     }
 
     fn chunk(&self) -> &[u8] {
-        self.parts().next().unwrap_or_default()
+        self.slices().next().unwrap_or_default()
     }
 
     fn chunks_vectored<'a>(&'a self, slices: &mut [IoSlice<'a>]) -> usize {
-        slices.iter_mut().zip(self.parts()).map(|(slice, part)| *slice = IoSlice::new(part)).count()
+        slices
+            .iter_mut()
+            .zip(self.slices())
+            .map(|(slice, bytes)| *slice = IoSlice::new(bytes))
+            .count()
     }
 
     fn advance(&mut self, mut count: usize) {

@@ -257,7 +257,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         };
         self.streams.insert(id, stream);
         if let Some(answer) = answer {
-            self.wait_for_part(id, answer);
+            self.wait_for_piece(id, answer);
         }
         if head.has(frame::END_STREAM) { self.end_request(id, Incoming::Over) } else { Ok(()) }
     }

@@ -5,7 +5,7 @@ use super::receive::CALL_BYTES;
 use super::{Connection, ENDED_EARLY_MAX, OUTPUT_BYTES_KEPT, OUTPUT_BYTES_MAX, Pace, STOP_PING};
 use crate::frame::{self, Head, Reason};
 use crate::hpack::{NO_TABLE, write_field};
-use crate::stream::{Answer, Incoming, Next, NextPart, Part, Stream};
+use crate::stream::{Answer, Incoming, Next, NextPiece, Piece, Stream};
 use crate::{Download, Handler, Reply, Subscription};
 use bytes::{BufMut, BytesMut};
 use futures_util::future::abortable;
@@ -50,16 +50,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             Err(response) => {
                 let (head, body) = response.into_parts();
                 let is_last = body.is_end_stream();
-                self.part(id, Answer::Body(body), Part::Head { head, is_last });
+                self.piece(id, Answer::Body(body), Piece::Head { head, is_last });
             }
         }
     }
 
-    /// Sends a part of any other answer.
-    pub(super) fn part(&mut self, id: u32, answer: Answer<H::Body>, part: Part) {
+    /// Sends a piece of any other answer.
+    pub(super) fn piece(&mut self, id: u32, answer: Answer<H::Body>, piece: Piece) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
-        match part {
-            Part::Head { head, is_last } => {
+        match piece {
+            Piece::Head { head, is_last } => {
                 stream.is_endless = head.extensions.get::<Subscription>().is_some();
                 stream.is_subscription |= stream.is_endless;
                 stream.is_subscription &= head.extensions.get::<Download>().is_none();
@@ -81,34 +81,34 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                 if is_last {
                     self.finish(id);
                 } else {
-                    self.wait_for_part(id, answer);
+                    self.wait_for_piece(id, answer);
                 }
             }
-            Part::Data(data) => {
+            Piece::Data(data) => {
                 stream.data = data;
-                stream.next = Next::Part(answer);
+                stream.next = Next::Piece(answer);
                 self.send(id);
             }
-            Part::Trailers(trailers) => {
+            Piece::Trailers(trailers) => {
                 let mut fields = BytesMut::new();
                 write_map(&mut fields, &trailers);
                 self.write_fields(id, &fields, frame::END_STREAM);
                 self.finish(id);
             }
-            Part::End => {
+            Piece::End => {
                 Head { len: 0, kind: frame::DATA, flags: frame::END_STREAM, stream: id }
                     .write(&mut self.output.frames);
                 self.finish(id);
             }
-            Part::Failed => self.reset(id, Reason::Internal),
+            Piece::Failed => self.reset(id, Reason::Internal),
         }
     }
 
-    pub(super) fn wait_for_part(&mut self, id: u32, answer: Answer<H::Body>) {
+    pub(super) fn wait_for_piece(&mut self, id: u32, answer: Answer<H::Body>) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
-        let (part, abort) = abortable(NextPart { stream: id, answer: Some(answer) });
+        let (piece, abort) = abortable(NextPiece { stream: id, answer: Some(answer) });
         stream.abort = Some(abort);
-        self.parts.push(part);
+        self.pieces.push(piece);
     }
 
     /// Sends as much data of a stream as the client accepts, and what follows it.
@@ -165,7 +165,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                 self.write_fields(id, CALL_TRAILERS, frame::END_STREAM);
                 self.finish(id);
             }
-            Next::Part(answer) => self.wait_for_part(id, answer),
+            Next::Piece(answer) => self.wait_for_piece(id, answer),
             Next::Nothing => {}
         }
     }

@@ -4,7 +4,7 @@ pub(crate) mod queue;
 
 use crate::key_range::{End, KeyRange};
 use crate::messages::{Event, EventType, KeyValue};
-use crate::record::{PAIRS_BYTES, Record};
+use crate::row::{PAIRS_BYTES, Row};
 use crate::unsaved::Unsaved;
 use bytes::Bytes;
 use interavl::IntervalTree;
@@ -188,7 +188,7 @@ fn edges(range: &KeyRange<Arc<[u8]>>) -> Option<Range<Edge>> {
 }
 
 /// Returns the event of a change. It refers to the bytes of the stored pair.
-pub(crate) fn event(change: &Record, key: &Bytes) -> Event {
+pub(crate) fn event(change: &Row, key: &Bytes) -> Event {
     if !change.deleted {
         // A client may keep the event for long. A small pair would keep its neighbours in memory.
         let kv = match change.pair.len() {

@@ -15,7 +15,7 @@ pub(crate) struct History {
     latest: Latest,
     older: Option<Box<Older>>,
     sub: u32,
-    /// The CRC-32C of the newest record, for the running hash.
+    /// The CRC-32C of the newest row, for the running hash.
     pub(crate) crc: u32,
 }
 

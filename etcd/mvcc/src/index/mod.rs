@@ -1,32 +1,32 @@
 //! The index from keys to revisions, in memory.
 //!
-//! The file has the records in the order of their revisions. The index says which revision of a key
+//! The file has the rows in the order of their revisions. The index says which revision of a key
 //! to read.
 
-mod block;
 mod history;
+mod node;
 
-pub(crate) use block::Key;
 pub(crate) use history::{History, Latest, Visible};
+pub(crate) use node::Key;
 
-use block::Block;
 use history::Left;
+use node::Node;
 
 use crate::key_range::{End, KeyRange};
 use crate::revision::Revision;
 
 /// All keys and their versions.
 ///
-/// It is a tree with three levels. The key of a block in its parent is the lowest key that belongs
-/// into it, and that of the first block is empty. So each key belongs into exactly one block.
+/// It is a tree with three levels. The key of a node in its parent is the lowest key that belongs
+/// into it, and that of the first node is empty. So each key belongs into exactly one node.
 #[derive(Debug)]
 pub(crate) struct Index {
-    root: Block<Block<Leaf>>,
+    root: Node<Node<Leaf>>,
     /// How many keys exist now.
     pub(crate) live_keys: u64,
 }
 
-type Leaf = Block<History>;
+type Leaf = Node<History>;
 
 /// The number of keys in a leaf. Adding a key moves half of them.
 const LEAF_KEYS_MAX: usize = if cfg!(test) { 4 } else { 64 };
@@ -36,7 +36,7 @@ const LEAVES_MAX: usize = if cfg!(test) { 5 } else { 512 };
 
 impl Default for Index {
     fn default() -> Self {
-        let (mut root, mut parent) = (Block::default(), Block::default());
+        let (mut root, mut parent) = (Node::default(), Node::default());
         parent.insert(0, b"", Leaf::default(), LEAVES_MAX);
         root.insert(0, b"", parent, usize::MAX);
         Self { root, live_keys: 0 }

@@ -40,7 +40,7 @@ pub(crate) struct Lease {
 
 /// A lease in the bucket `lease`. The key is its id in 8 bytes, big-endian.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct LeaseRecord {
+pub(crate) struct LeaseRow {
     #[prost(int64, tag = "1")]
     id: i64,
     #[prost(int64, tag = "2")]
@@ -56,18 +56,18 @@ impl Lease {
         ttl.unsigned_abs()
     }
 
-    pub(crate) fn record(&self, id: i64) -> Vec<u8> {
+    pub(crate) fn row(&self, id: i64) -> Vec<u8> {
         let (ttl, remaining_ttl) = (self.ttl, self.remaining_ttl);
-        LeaseRecord { id, ttl, remaining_ttl }.encode_to_vec()
+        LeaseRow { id, ttl, remaining_ttl }.encode_to_vec()
     }
 }
 
 impl Leases {
     /// Adds a lease from the database.
-    pub(crate) fn restore(&mut self, record: &LeaseRecord, ttl_min: i64) {
-        let ttl = record.ttl.clamp(ttl_min, TTL_MAX);
-        let remaining_ttl = record.remaining_ttl.clamp(0, TTL_MAX);
-        self.by_id.insert(record.id, Lease { ttl, remaining_ttl, ..Lease::default() });
+    pub(crate) fn restore(&mut self, row: &LeaseRow, ttl_min: i64) {
+        let ttl = row.ttl.clamp(ttl_min, TTL_MAX);
+        let remaining_ttl = row.remaining_ttl.clamp(0, TTL_MAX);
+        self.by_id.insert(row.id, Lease { ttl, remaining_ttl, ..Lease::default() });
     }
 
     pub(crate) fn grant(&mut self, id: i64, ttl: i64, ttl_min: i64) -> Result<&Lease, Error> {

@@ -7,8 +7,8 @@ use crate::hub::{Watcher, event};
 use crate::key_range::End;
 use crate::messages::{Event, ResponseHeader, WatchResponse};
 use crate::read::decode;
-use crate::record::{Record, deleted_pair, invalid_key};
 use crate::revision::Revision;
+use crate::row::{Row, deleted_pair, invalid_key};
 use crate::state::{OnMiss, Saved, State, without_page};
 use bytes::Bytes;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ struct Reader {
 
 /// The changes of some whole revisions.
 struct History {
-    changes: Vec<Record>,
+    changes: Vec<Row>,
     /// The revision after them.
     next: i64,
 }
@@ -160,7 +160,7 @@ impl Client {
 }
 
 /// Adds the events of changes to the watches that want them.
-fn collect(readers: &mut [Reader], changes: &[Record]) -> Result<(), Error> {
+fn collect(readers: &mut [Reader], changes: &[Row]) -> Result<(), Error> {
     for change in changes {
         let key = decode(&change.pair)?.key;
         let (event, revision) = (event(change, &key), change.revision.main);
@@ -185,7 +185,7 @@ impl State {
             let changes = found.filter_map(|(revision, deleted)| {
                 let put = || self.unsaved_pair(revision).cloned();
                 let pair = if deleted { deleted_pair(key) } else { put()? };
-                Some(Ok(Record { revision, deleted, pair }))
+                Some(Ok(Row { revision, deleted, pair }))
             });
             return History::take(changes, end);
         }
@@ -199,7 +199,7 @@ impl State {
         let found = self.revisions_since(key, from);
         let changes = found
             .take_while(|(revision, _)| revision.main < end)
-            .map(|(revision, deleted)| Ok(Record { revision, deleted, pair: Bytes::new() }));
+            .map(|(revision, deleted)| Ok(Row { revision, deleted, pair: Bytes::new() }));
         History::take(changes, end)
     }
 }
@@ -208,8 +208,8 @@ impl Saved {
     /// Reads the changes of some revisions.
     fn history_of(&self, revisions: History) -> Result<History, Error> {
         let mut pairs = self.clone().into_pairs();
-        let changes = revisions.changes.into_iter().map(|Record { revision, deleted, .. }| {
-            Ok(Record { revision, deleted, pair: pairs.get(revision, deleted)? })
+        let changes = revisions.changes.into_iter().map(|Row { revision, deleted, .. }| {
+            Ok(Row { revision, deleted, pair: pairs.get(revision, deleted)? })
         });
         History::take(changes, revisions.next)
     }
@@ -217,19 +217,19 @@ impl Saved {
     /// Reads all changes from a revision on.
     fn history(&self, from: i64) -> Result<History, Error> {
         let first = Revision { main: from, sub: 0 }.key(false);
-        let records = self.records.range(&first[..]..).map(|record| {
-            let (key, pair) = record?;
+        let rows = self.rows.range(&first[..]..).map(|row| {
+            let (key, pair) = row?;
             let (revision, deleted) = Revision::decode(&key).ok_or_else(|| invalid_key(&key))?;
-            Ok(Record { revision, deleted, pair: without_page(pair) })
+            Ok(Row { revision, deleted, pair: without_page(pair) })
         });
-        History::take(records, self.revision + 1)
+        History::take(rows, self.revision + 1)
     }
 }
 
 impl History {
     /// Takes whole revisions until they are large enough. `end` is the revision after all changes.
-    fn take(changes: impl Iterator<Item = Result<Record, Error>>, end: i64) -> Result<Self, Error> {
-        let (mut taken, mut bytes): (Vec<Record>, _) = (Vec::new(), 0);
+    fn take(changes: impl Iterator<Item = Result<Row, Error>>, end: i64) -> Result<Self, Error> {
+        let (mut taken, mut bytes): (Vec<Row>, _) = (Vec::new(), 0);
         for change in changes {
             let change = change?;
             let main = change.revision.main;

@@ -158,7 +158,7 @@ impl WatchStream {
 
     /// Does what [`poll_next`](Self::poll_next) does, but never waits for the disk.
     ///
-    /// Returns `None` if the next response needs a record that is not in memory. The stream keeps its
+    /// Returns `None` if the next response needs a row that is not in memory. The stream keeps its
     /// place, and does not wake the task. Call [`next`](Self::next) once on a thread that may block,
     /// send its response if it has one, and poll again.
     ///

@@ -3,7 +3,7 @@
 //! After a crash, the database must have the state of the log entry that it names, no matter how
 //! far a commit or a compaction had come.
 
-use crate::support::{Generator, NOW, Operation, apply, options, range, records};
+use crate::support::{Generator, NOW, Operation, apply, options, range, rows};
 use bytes::Bytes;
 use fastrand::Rng;
 use raftwire_bolt::Database;
@@ -42,7 +42,7 @@ impl Visible {
 fn dump(store: &Store) -> Vec<(&'static str, Bytes, Bytes)> {
     store.commit().unwrap();
     while store.clean_up() {}
-    records(store)
+    rows(store)
 }
 
 /// Applies entries from a position on, until the disk crashes. Returns how many must be durable.

@@ -3,7 +3,7 @@
 //! The program `mvcc-3.7` of `perf/peers/go` runs these packages. Both sides execute the same random
 //! operations. All responses, errors, events and hashes must be equal, and so must the databases.
 
-use crate::support::{Generator, NOW, Operation, Watches, compact, database, options, records};
+use crate::support::{Generator, NOW, Operation, Watches, compact, database, options, rows};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use prost::Message;
@@ -143,7 +143,7 @@ impl Ours {
             Operation::Dump => {
                 store.commit()?;
                 let mut buckets = BTreeMap::<_, Vec<_>>::new();
-                for (name, key, value) in records(store) {
+                for (name, key, value) in rows(store) {
                     buckets.entry(name).or_default().push([encode(key), encode(value)]);
                 }
                 // etcd's program leaves out empty fields.

@@ -1,15 +1,15 @@
-//! Databases with invalid records. A snapshot comes from the network.
+//! Databases with invalid rows. A snapshot comes from the network.
 
 use crate::support::{
-    Generator, Operation, apply, database, options, range, records, store_with, watch_range,
+    Generator, Operation, apply, database, options, range, rows, store_with, watch_range,
 };
 use bytes::Bytes;
 use raftwire_bolt::Batch;
 use raftwire_mvcc::messages::WatchCreateRequest;
 use raftwire_mvcc::{Error, Store};
 
-/// Returns the records of a store after random operations.
-fn random_records(generator: &mut Generator) -> Vec<(&'static str, Bytes, Bytes)> {
+/// Returns the rows of a store after random operations.
+fn random_rows(generator: &mut Generator) -> Vec<(&'static str, Bytes, Bytes)> {
     let (store, _dir) = store_with(options());
     for _ in 0..100 {
         let operation = generator.next(store.revision());
@@ -17,7 +17,7 @@ fn random_records(generator: &mut Generator) -> Vec<(&'static str, Bytes, Bytes)
             apply(&store, &operation).unwrap();
         }
     }
-    records(&store)
+    rows(&store)
 }
 
 /// Changes, removes or adds a few bytes.
@@ -40,9 +40,9 @@ fn an_invalid_database_is_refused_or_harmless() {
     for seed in 0..seeds {
         let (dir, mut generator) = (tempfile::tempdir().unwrap(), Generator::new(seed));
         let mut batch = Batch::new();
-        let records = random_records(&mut generator);
-        let damaged = generator.random.usize(..records.len());
-        for (position, (bucket, mut key, mut value)) in records.into_iter().enumerate() {
+        let rows = random_rows(&mut generator);
+        let damaged = generator.random.usize(..rows.len());
+        for (position, (bucket, mut key, mut value)) in rows.into_iter().enumerate() {
             if position == damaged {
                 if generator.random.bool() {
                     key = damage(&mut generator, &key);
@@ -87,7 +87,7 @@ fn an_invalid_database_is_refused_or_harmless() {
 }
 
 #[test]
-fn an_empty_record_only_raises_the_revision() {
+fn an_empty_row_only_raises_the_revision() {
     let (dir, mut batch) = (tempfile::tempdir().unwrap(), Batch::new());
     batch.create_bucket("key");
     batch.put("key", [&1000_u64.to_be_bytes()[..], b"_", &[0; 8]].concat(), Bytes::new());

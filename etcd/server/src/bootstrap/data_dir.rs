@@ -279,23 +279,20 @@ fn check_file(disk: &dyn Disk, path: &Path) -> io::Result<Option<Checked>> {
     if disk.open_to_read(path).is_err_and(|error| error.kind() == ErrorKind::NotFound) {
         return Ok(None);
     }
-    let Some(records) = check_database(disk, path)? else { return Ok(None) };
+    let Some(rows) = check_database(disk, path)? else { return Ok(None) };
     let read = || -> Result<_, raftwire_bolt::Error> {
-        let index = value(&records, "meta", b"consistent_index")?;
+        let index = value(&rows, "meta", b"consistent_index")?;
         let index = index.and_then(|index| index[..].try_into().ok()).map_or(0, u64::from_be_bytes);
         let mut members = Vec::new();
-        for pair in records.bucket(b"members")?.iter().flat_map(|it| it.range(..)).take(MEMBERS_MAX)
-        {
+        for pair in rows.bucket(b"members")?.iter().flat_map(|it| it.range(..)).take(MEMBERS_MAX) {
             members
                 .extend(u64::from_str_radix(&String::from_utf8_lossy(&pair?.0), 16).map(MemberId));
         }
-        let versions = [
-            value(&records, "cluster", b"clusterVersion")?,
-            value(&records, "meta", b"storageVersion")?,
-        ];
+        let versions =
+            [value(&rows, "cluster", b"clusterVersion")?, value(&rows, "meta", b"storageVersion")?];
         let versions = versions.iter().flatten().map(|text| String::from_utf8_lossy(text));
         Ok((index, members, versions.filter_map(|text| ClusterVersion::parse(&text)).max()))
     };
     let (index, members, version) = read().map_err(|error| io_error(path, &error.into()))?;
-    Ok(Some(Checked { index, members, version, is_from_etcd: !records.is_sealed() }))
+    Ok(Some(Checked { index, members, version, is_from_etcd: !rows.is_sealed() }))
 }

@@ -89,10 +89,10 @@ pub(super) async fn check_log(
     let answers = join_all(answers).await;
     for (caller, answer) in callers.iter().zip(&answers) {
         let voters = answer.as_ref().map(voters).unwrap_or_default();
-        let record = stored("members", caller.id);
-        let is_known = log.knows(caller.id, &Snapshot::default()) || record.is_some();
+        let row = stored("members", caller.id);
+        let is_known = log.knows(caller.id, &Snapshot::default()) || row.is_some();
         // This is a learner.
-        if is_known && !answer.as_ref().is_ok_and(|it| was_promoted(caller.id, record, it)) {
+        if is_known && !answer.as_ref().is_ok_and(|it| was_promoted(caller.id, row, it)) {
             continue;
         }
         // A restore leaves the old members behind. So does force, and its member may not have known
@@ -107,13 +107,13 @@ pub(super) async fn check_log(
     Ok(())
 }
 
-/// Returns whether the answer of the learner `id` shows a promotion. `record` is what the database has for it.
-fn was_promoted(id: MemberId, record: Option<Bytes>, answer: &Answer) -> bool {
+/// Returns whether the answer of the learner `id` shows a promotion. `row` is what the database has for it.
+fn was_promoted(id: MemberId, row: Option<Bytes>, answer: &Answer) -> bool {
     // etcd lists no learners until it has received the log. It has the log once it lists itself as started.
     let is_voter = |it: &MemberJson| it.id == id.0 && !it.is_learner && it.has_started();
     // Older releases of etcd list a learner as a voter once its addresses change. The database then does too.
-    let record = record.and_then(|json| serde_json::from_slice::<MemberJson>(&json).ok());
-    answer.members.iter().any(is_voter) && record.is_none_or(|it| it.is_learner)
+    let row = row.and_then(|json| serde_json::from_slice::<MemberJson>(&json).ok());
+    answer.members.iter().any(is_voter) && row.is_none_or(|it| it.is_learner)
 }
 
 fn voters(answer: &Answer) -> Vec<MemberId> {

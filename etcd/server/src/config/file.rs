@@ -14,7 +14,7 @@ use keys::{RENAMED, SECTIONS, in_section};
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
-use yaml::{Entry, Lost};
+use yaml::{Field, Lost};
 
 /// The maximum size of the file.
 const BYTES_MAX: u64 = 1 << 20;
@@ -45,15 +45,15 @@ pub(super) fn read(
     warnings: &mut Vec<String>,
 ) -> Result<Vec<Given>, clap::Error> {
     let path = Path::new(&named.text);
-    let entries = read_text(path).and_then(|text| yaml::entries(&text));
-    let entries = entries.map_err(|why| {
+    let fields = read_text(path).and_then(|text| yaml::fields(&text));
+    let fields = fields.map_err(|why| {
         invalid(format!("cannot read {}, which {} names: {why}", path.display(), named.origin))
     })?;
-    if entries.is_empty() {
+    if fields.is_empty() {
         warnings.push(format!("{} has no keys, so each setting has its default", path.display()));
     }
     let (mut all, mut misplaced) = (Vec::<Given>::new(), Vec::new());
-    for Entry { keys, line, values, is_aliased, lost } in entries {
+    for Field { keys, line, values, is_aliased, lost } in fields {
         let key = keys.join(".");
         let key = if is_key_material(&key) { "a key".to_owned() } else { key };
         let origin = Origin::File { path: path.to_owned(), line, key };

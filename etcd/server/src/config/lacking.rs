@@ -26,42 +26,42 @@ const ANY: &[&str] = &["any value"];
 
 /// Settings that get the same treatment: their names, and [`honoured`](Lacking::honoured) and
 /// [`instead`](Lacking::instead) for each of them. A name that ends with `?` is that of a switch.
-struct Group(&'static str, &'static [&'static str], &'static str);
+struct Rule(&'static str, &'static [&'static str], &'static str);
 
 #[rustfmt::skip]
-const REFUSED: &[Group] = &[
-    Group("proxy", &["off"], "is no proxy"),
-    Group("experimental-enable-v2v3", &[], "does not keep v2 keys in the v3 store. See --enable-v2"),
+const REFUSED: &[Rule] = &[
+    Rule("proxy", &["off"], "is no proxy"),
+    Rule("experimental-enable-v2v3", &[], "does not keep v2 keys in the v3 store. See --enable-v2"),
 ];
 
 const OWN_DATABASE: &str = "has a database of its own, which needs no tuning";
 
 #[rustfmt::skip]
-const IGNORED: &[Group] = &[
-    Group("backend-bbolt-freelist-type experimental-backend-bbolt-freelist-type", &["map"], OWN_DATABASE),
-    Group("experimental-txn-mode-write-with-shared-buffer?", ON, OWN_DATABASE),
-    Group("experimental-stop-grpc-service-on-defrag?", OFF, "serves clients during a defragmentation"),
-    Group("memory-mlock? experimental-memory-mlock?", OFF, "does not lock its database in memory"),
-    Group("unsafe-no-fsync?", OFF, "always waits for the disk"),
-    Group("discovery-fallback", ANY, "has no v2 discovery"),
-    Group("discovery-proxy", &[], "has no v2 discovery"),
-    Group("proxy-failure-wait proxy-refresh-interval proxy-dial-timeout proxy-write-timeout proxy-read-timeout",
+const IGNORED: &[Rule] = &[
+    Rule("backend-bbolt-freelist-type experimental-backend-bbolt-freelist-type", &["map"], OWN_DATABASE),
+    Rule("experimental-txn-mode-write-with-shared-buffer?", ON, OWN_DATABASE),
+    Rule("experimental-stop-grpc-service-on-defrag?", OFF, "serves clients during a defragmentation"),
+    Rule("memory-mlock? experimental-memory-mlock?", OFF, "does not lock its database in memory"),
+    Rule("unsafe-no-fsync?", OFF, "always waits for the disk"),
+    Rule("discovery-fallback", ANY, "has no v2 discovery"),
+    Rule("discovery-proxy", &[], "has no v2 discovery"),
+    Rule("proxy-failure-wait proxy-refresh-interval proxy-dial-timeout proxy-write-timeout proxy-read-timeout",
         ANY, "is no proxy"),
-    Group("v2-deprecation", &[], "keeps all v2 keys, and serves them only with --enable-v2"),
-    Group("next-cluster-version-compatible?", OFF, "joins clusters of etcd 3.4 to 3.7 without it"),
-    Group("client-cert-file client-key-file", &[], "has a JSON gateway that needs no connection, and so no certificate"),
-    Group("grpc-keepalive-min-time", &["5s", "5000000000"], "answers every ping of a client"),
-    Group("initial-election-tick-advance?", ON, "has fixed times for this"),
-    Group("experimental-wait-cluster-ready-timeout", &["5s", "5000000000"], "has fixed times for this"),
-    Group("logger", &["zap"], "logs in the forms of etcd's logger zap. See --log-format"),
-    Group("log-package-levels", &[], "has one level for all lines. See --log-level"),
-    Group("enable-pprof?", OFF, "has no profiler"),
-    Group("enable-distributed-tracing? experimental-enable-distributed-tracing?", OFF, "has no tracing"),
-    Group("distributed-tracing-address distributed-tracing-service-name distributed-tracing-instance-id \
+    Rule("v2-deprecation", &[], "keeps all v2 keys, and serves them only with --enable-v2"),
+    Rule("next-cluster-version-compatible?", OFF, "joins clusters of etcd 3.4 to 3.7 without it"),
+    Rule("client-cert-file client-key-file", &[], "has a JSON gateway that needs no connection, and so no certificate"),
+    Rule("grpc-keepalive-min-time", &["5s", "5000000000"], "answers every ping of a client"),
+    Rule("initial-election-tick-advance?", ON, "has fixed times for this"),
+    Rule("experimental-wait-cluster-ready-timeout", &["5s", "5000000000"], "has fixed times for this"),
+    Rule("logger", &["zap"], "logs in the forms of etcd's logger zap. See --log-format"),
+    Rule("log-package-levels", &[], "has one level for all lines. See --log-level"),
+    Rule("enable-pprof?", OFF, "has no profiler"),
+    Rule("enable-distributed-tracing? experimental-enable-distributed-tracing?", OFF, "has no tracing"),
+    Rule("distributed-tracing-address distributed-tracing-service-name distributed-tracing-instance-id \
         distributed-tracing-sampling-rate experimental-distributed-tracing-address \
         experimental-distributed-tracing-service-name experimental-distributed-tracing-instance-id \
         experimental-distributed-tracing-sampling-rate", ANY, "has no tracing"),
-    Group("cluster-active-size? cluster-remove-delay? cluster-sync-interval? config? force? max-result-buffer? \
+    Rule("cluster-active-size? cluster-remove-delay? cluster-sync-interval? config? force? max-result-buffer? \
         max-retry-attempts? peer-heartbeat-interval? peer-election-timeout? retry-interval? snapshot? v? vv? \
         test.coverprofile? test.outputdir?", &[], "has no use for it, and neither has etcd"),
 ];
@@ -69,9 +69,8 @@ const IGNORED: &[Group] = &[
 impl Lacking {
     /// Returns all such settings.
     pub(super) fn all() -> impl Iterator<Item = Self> {
-        let groups =
-            REFUSED.iter().map(|it| (it, true)).chain(IGNORED.iter().map(|it| (it, false)));
-        groups.flat_map(|(&Group(names, honoured, instead), is_refused)| {
+        let rules = REFUSED.iter().map(|it| (it, true)).chain(IGNORED.iter().map(|it| (it, false)));
+        rules.flat_map(|(&Rule(names, honoured, instead), is_refused)| {
             names.split_whitespace().map(move |word| {
                 let name = word.trim_end_matches('?');
                 Self { name, is_switch: name != word, honoured, is_refused, instead }

@@ -66,9 +66,8 @@ async fn the_settings_hold_for_the_entries_that_a_restart_applies() {
     std::io::copy(&mut before.reader(), &mut file).unwrap();
     let request = LeaseCheckpointRequest { checkpoints: checkpoint() };
     propose(&member, None, Operation::LeaseCheckpoint(request)).await.unwrap();
-    let record =
-        |server: &Server| server.state().store.values("lease").unwrap().into_values().next();
-    let (plain, path) = (record(&member.server).unwrap(), member.state().file.clone());
+    let row = |server: &Server| server.state().store.values("lease").unwrap().into_values().next();
+    let (plain, path) = (row(&member.server).unwrap(), member.state().file.clone());
     member.server.node.stop().await;
     drop((member, before));
     // As after a crash, only the log has the checkpoint.
@@ -80,7 +79,7 @@ async fn the_settings_hold_for_the_entries_that_a_restart_applies() {
     service.upkeep.gates = Gates::from_arg_matches(&matches).unwrap();
     let server = start(dir.path(), &service);
     server.read().await.unwrap();
-    assert_eq!(record(&server).unwrap(), [&plain[..], b"\x18\x1e"].concat());
+    assert_eq!(row(&server).unwrap(), [&plain[..], b"\x18\x1e"].concat());
     server.node.stop().await;
 }
 

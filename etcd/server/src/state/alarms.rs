@@ -12,7 +12,7 @@ use raftwire_mvcc::messages::Request;
 use std::collections::BTreeSet;
 use tracing::warn;
 
-/// The key of a record is an encoded [`AlarmMember`]. The value is empty.
+/// The key of a row is an encoded [`AlarmMember`]. The value is empty.
 const BUCKET: &str = "alarm";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -111,7 +111,7 @@ impl Alarms {
         let AlarmRequest { action, member_id, alarm } = request;
         let kind = AlarmType::try_from(alarm).ok().filter(|kind| *kind != AlarmType::None);
         let had_kind = kind.is_some_and(|kind| self.has(kind));
-        let is_stored = alarm != AlarmType::None as i32 || version.stores_useless_records();
+        let is_stored = alarm != AlarmType::None as i32 || version.stores_useless_rows();
         let (value, event) = match AlarmAction::try_from(action) {
             Ok(AlarmAction::Activate) if is_stored && self.raised.insert((alarm, member_id)) => {
                 (Some(Bytes::new()), "alarm raised")

@@ -219,7 +219,7 @@ impl ClusterVersion {
     }
 
     /// Returns whether the database gets an alarm without a type, and a password for a user who cannot log in with one.
-    pub(super) fn stores_useless_records(self) -> bool {
+    pub(super) fn stores_useless_rows(self) -> bool {
         self.is_before_3_5()
     }
 

@@ -17,14 +17,14 @@ pub(super) fn open(disk: &dyn Disk, path: &Path, options: Options) -> io::Result
 
 /// Checks a file like [`open`], and changes no byte. Returns `None` if it has no database yet.
 pub(crate) fn check_database(disk: &dyn Disk, path: &Path) -> io::Result<Option<Snapshot>> {
-    let records = Database::read_only(disk.open_database(path)?, &database_options());
-    let records = records.map_err(|error| io_error(path, &error.into()))?;
-    records.iter().try_for_each(|records| check(records, path))?;
-    Ok(records)
+    let rows = Database::read_only(disk.open_database(path)?, &database_options());
+    let rows = rows.map_err(|error| io_error(path, &error.into()))?;
+    rows.iter().try_for_each(|rows| check(rows, path))?;
+    Ok(rows)
 }
 
-fn check(records: &Snapshot, path: &Path) -> io::Result<()> {
-    match unsupported::in_database(records).map_err(|error| io_error(path, &error.into()))? {
+fn check(rows: &Snapshot, path: &Path) -> io::Result<()> {
+    match unsupported::in_database(rows).map_err(|error| io_error(path, &error.into()))? {
         Some(unsupported) => Err(unsupported.refuse(path.display())),
         None => Ok(()),
     }
@@ -34,7 +34,7 @@ pub(crate) fn database_options() -> raftwire_bolt::Options {
     let mut options = raftwire_bolt::Options::default();
     // etcd has no such buckets.
     options.is_nested = false;
-    // The store reads all records to build its index.
+    // The store reads all rows to build its index.
     options.reads_ahead = true;
     options
 }

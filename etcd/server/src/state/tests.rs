@@ -99,7 +99,7 @@ fn the_cluster_is_the_same_in_memory_after_a_restart_and_after_a_snapshot() {
 }
 
 #[test]
-fn a_damaged_record_of_the_cluster_is_refused() {
+fn a_damaged_row_of_the_cluster_is_refused() {
     for (bucket, key) in [
         ("members", "1f"),
         ("auth", "authRevision"),

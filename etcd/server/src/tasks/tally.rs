@@ -66,7 +66,7 @@ pub(super) fn comparable(
 }
 
 /// Returns whether any key exists. If none does, the hashes of healthy members may differ, because etcd then also
-/// hashes the records that a compaction has not removed yet.
+/// hashes the rows that a compaction has not removed yet.
 pub(super) async fn has_keys(member: &Member, revision: i64) -> Option<bool> {
     let (store, key, range_end) = (member.store().clone(), "\0".into(), "\0".into());
     let all = RangeRequest { key, range_end, revision, count_only: true, ..Default::default() };

@@ -1,6 +1,6 @@
 //! An open file of a [`FaultDisk`].
 
-use super::state::{DiskState, Outcome};
+use super::state::{Attempt, DiskState};
 use super::{FaultDisk, SECTOR_BYTES};
 use raftwire_storage::disk::{BLOCK_BYTES, DiskError, DiskOperation, File};
 use std::io::{self, ErrorKind};
@@ -45,12 +45,12 @@ impl FaultFile {
                 return Err(ErrorKind::InvalidInput.into());
             }
             match state.begin()? {
-                Outcome::Done => {
+                Attempt::Done => {
                     let is_durable = durably && !state.ignores_syncs;
                     state.content(node).write(to_usize(offset), bytes, is_durable);
                     Ok(())
                 }
-                Outcome::Failed(error) => {
+                Attempt::Failed(error) => {
                     // After a crash, any of the new sectors may be on disk. After another error,
                     // such as a full disk, only the first ones are written.
                     if state.crashed {
@@ -112,9 +112,9 @@ impl File for FaultFile {
     fn sync(&mut self) -> Result<(), DiskError> {
         self.run(DiskOperation::Sync, |state, node| {
             match state.begin()? {
-                Outcome::Done if state.ignores_syncs => {}
-                Outcome::Done => state.content(node).sync(),
-                Outcome::Failed(error) => {
+                Attempt::Done if state.ignores_syncs => {}
+                Attempt::Done => state.content(node).sync(),
+                Attempt::Failed(error) => {
                     if !state.crashed {
                         state.sync_partly(node);
                     }
@@ -127,13 +127,13 @@ impl File for FaultFile {
 
     fn truncate(&mut self, length: u64) -> Result<(), DiskError> {
         self.run(DiskOperation::Truncate, |state, node| {
-            let outcome = state.begin()?;
-            if state.crashed || matches!(outcome, Outcome::Done) {
+            let attempt = state.begin()?;
+            if state.crashed || matches!(attempt, Attempt::Done) {
                 state.content(node).truncate(to_usize(length));
             }
-            match outcome {
-                Outcome::Done => Ok(()),
-                Outcome::Failed(error) => Err(error),
+            match attempt {
+                Attempt::Done => Ok(()),
+                Attempt::Failed(error) => Err(error),
             }
         })
     }

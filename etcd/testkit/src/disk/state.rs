@@ -28,7 +28,7 @@ enum Node {
 
 /// The result of an operation.
 #[derive(Debug)]
-pub(super) enum Outcome {
+pub(super) enum Attempt {
     Done,
     /// The operation fails, and may be incomplete.
     Failed(io::Error),
@@ -52,27 +52,27 @@ impl DiskState {
     }
 
     /// Counts an operation, and decides whether it fails.
-    pub(super) fn begin(&mut self) -> io::Result<Outcome> {
+    pub(super) fn begin(&mut self) -> io::Result<Attempt> {
         self.check()?;
         let operation = self.operations;
         self.operations += 1;
         if self.crash_at == Some(operation) {
             self.crashed = true;
-            return Ok(Outcome::Failed(crashed()));
+            return Ok(Attempt::Failed(crashed()));
         }
         match self.fail_at {
-            Some((at, kind)) if at == operation => Ok(Outcome::Failed(kind.into())),
-            _ => Ok(Outcome::Done),
+            Some((at, kind)) if at == operation => Ok(Attempt::Failed(kind.into())),
+            _ => Ok(Attempt::Done),
         }
     }
 
     /// Begins a change of a directory. Such a change is never incomplete.
     fn begin_names(&mut self) -> io::Result<Option<io::Error>> {
         match self.begin()? {
-            Outcome::Done => Ok(None),
+            Attempt::Done => Ok(None),
             // After the crash the directory may have the change.
-            Outcome::Failed(error) if self.crashed => Ok(Some(error)),
-            Outcome::Failed(error) => Err(error),
+            Attempt::Failed(error) if self.crashed => Ok(Some(error)),
+            Attempt::Failed(error) => Err(error),
         }
     }
 
@@ -262,9 +262,9 @@ impl DiskState {
     pub(super) fn sync_dir(&mut self, path: &Path) -> io::Result<()> {
         let dir = self.find_dir(path)?;
         match self.begin()? {
-            Outcome::Done if self.ignores_syncs => {}
-            Outcome::Done => self.names(dir).sync(),
-            Outcome::Failed(error) => return Err(error),
+            Attempt::Done if self.ignores_syncs => {}
+            Attempt::Done => self.names(dir).sync(),
+            Attempt::Failed(error) => return Err(error),
         }
         Ok(())
     }

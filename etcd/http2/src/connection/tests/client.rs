@@ -31,15 +31,15 @@ static ZEROS: [u8; MIB] = [0; MIB];
 /// | `/wait` | none |
 /// | `/first` | none. It begins before the other calls |
 /// | `/small`, `/large` | 16 KiB, 1 MiB |
-/// | `/list`, `/observe` | parts of 1 MiB without end. The second is a subscription |
-/// | `/watch`, `/download` | a stream of the same parts. The second is a download |
+/// | `/list`, `/observe` | pieces of 1 MiB without end. The second is a subscription |
+/// | `/watch`, `/download` | a stream of the same pieces. The second is a download |
 /// | `/echo` | a stream of the requests |
 #[derive(Clone, Default)]
 pub(super) struct Server {
     pub(super) limits: Limits,
     /// Each unfinished request holds a clone.
     running: Arc<()>,
-    parts: Arc<AtomicUsize>,
+    pieces: Arc<AtomicUsize>,
     /// The paths of the calls, in the order in which they began.
     pub(super) begun: Arc<Mutex<Vec<Bytes>>>,
     pub(super) stop: Arc<tokio::sync::Notify>,
@@ -55,19 +55,19 @@ impl Server {
         Arc::strong_count(&self.running) - 1 - clients
     }
 
-    /// Returns how many parts the endless responses have returned.
-    pub(super) fn parts(&self) -> usize {
-        self.parts.load(Ordering::Relaxed)
+    /// Returns how many pieces the endless responses have returned.
+    pub(super) fn pieces(&self) -> usize {
+        self.pieces.load(Ordering::Relaxed)
     }
 
     fn endless(&self) -> Response<<Self as Handler>::Body> {
-        let (running, parts) = (self.running.clone(), self.parts.clone());
-        let parts = stream::repeat_with(move || {
+        let (running, pieces) = (self.running.clone(), self.pieces.clone());
+        let pieces = stream::repeat_with(move || {
             let _running = &running;
-            parts.fetch_add(1, Ordering::Relaxed);
+            pieces.fetch_add(1, Ordering::Relaxed);
             Ok(Frame::data(Bytes::from_static(&ZEROS)))
         });
-        Response::new(StreamBody::new(parts).boxed_unsync())
+        Response::new(StreamBody::new(pieces).boxed_unsync())
     }
 }
 

@@ -167,7 +167,7 @@ async fn unread_responses_of_streams_have_a_limit() {
         (0..1000).for_each(|_| _ = client.open("/watch", &[]));
         client.settle().await;
         clients.push(client);
-        assert!(server.parts() <= (64 * clients.len()).min(256 + 5 * clients.len()));
+        assert!(server.pieces() <= (64 * clients.len()).min(256 + 5 * clients.len()));
     }
     // The streams make room for others.
     clients[0].wait(30).await;

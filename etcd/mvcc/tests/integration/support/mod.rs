@@ -348,12 +348,12 @@ pub(crate) fn watching(store: &Store, watches: &[WatchCreateRequest]) -> WatchSt
     stream
 }
 
-/// Returns the bucket, the key and the value of each record of the database.
-pub(crate) fn records(store: &Store) -> Vec<(&'static str, Bytes, Bytes)> {
+/// Returns the bucket, the key and the value of each row of the database.
+pub(crate) fn rows(store: &Store) -> Vec<(&'static str, Bytes, Bytes)> {
     let snapshot = store.freeze().snapshot().unwrap();
     let bucket = |name: &'static str| {
-        let records = snapshot.bucket(name.as_bytes()).unwrap().unwrap().range(..);
-        records.map(move |record| record.map(|(key, value)| (name, key, value)).unwrap())
+        let rows = snapshot.bucket(name.as_bytes()).unwrap().unwrap().range(..);
+        rows.map(move |row| row.map(|(key, value)| (name, key, value)).unwrap())
     };
     ["key", "meta", "lease"].into_iter().flat_map(bucket).collect()
 }

@@ -12,7 +12,7 @@ use std::rc::Rc;
 
 /// How deep lists and mappings may be nested.
 const LEVELS_MAX: usize = 10;
-/// Each entry has a copy of the keys above it.
+/// Each field has a copy of the keys above it.
 const KEY_BYTES_MAX: usize = 100;
 /// What a value counts beside its text. Those copies take up to this much.
 const NODE_BYTES: usize = LEVELS_MAX * KEY_BYTES_MAX;

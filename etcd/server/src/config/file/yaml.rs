@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 /// A key that has no keys below it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Entry {
+pub(super) struct Field {
     /// The keys above it, and its own. They are in lower case, because etcd accepts any case.
     pub(super) keys: Vec<String>,
     pub(super) line: usize,
@@ -24,16 +24,16 @@ pub(super) enum Lost {
     LaterDocument,
 }
 
-/// Returns the entries in the order of their lines. Leaves out lost ones that would change nothing.
-pub(super) fn entries(text: &str) -> Result<Vec<Entry>, String> {
-    let mut entries = Vec::new();
+/// Returns the fields in the order of their lines. Leaves out lost ones that would change nothing.
+pub(super) fn fields(text: &str) -> Result<Vec<Field>, String> {
+    let mut fields = Vec::new();
     for (position, document) in tree::documents(text)?.iter().enumerate() {
-        let is_first_empty = entries.is_empty();
+        let is_first_empty = fields.is_empty();
         let lost = (position > 0).then_some(Lost::LaterDocument);
         if let Value::Mapping(pairs) = &document.value {
-            add_pairs(pairs, &Entry { lost, ..Entry::default() }, &mut entries);
+            add_pairs(pairs, &Field { lost, ..Field::default() }, &mut fields);
         }
-        if let Some(Entry { line, .. }) = entries.first().filter(|_| position > 0 && is_first_empty)
+        if let Some(Field { line, .. }) = fields.first().filter(|_| position > 0 && is_first_empty)
         {
             return Err(format!(
                 "line {line} is in a second document, and etcd reads only the empty first one. \
@@ -43,24 +43,24 @@ pub(super) fn entries(text: &str) -> Result<Vec<Entry>, String> {
     }
     // Of keys that differ only in case, the last in this order counts.
     let mut read = HashMap::new();
-    for entry in entries.iter().filter(|it| it.lost.is_none() && !it.values.is_empty()) {
-        read.insert(entry.keys.clone(), (entry.line, entry.values.clone()));
+    for field in fields.iter().filter(|it| it.lost.is_none() && !it.values.is_empty()) {
+        read.insert(field.keys.clone(), (field.line, field.values.clone()));
     }
-    entries.retain_mut(|entry| match read.get_mut(&entry.keys) {
-        _ if entry.values.is_empty() => entry.lost.is_none(),
-        Some((line, values)) if *values != entry.values => {
-            entry.lost.get_or_insert(Lost::Replaced(*line));
+    fields.retain_mut(|field| match read.get_mut(&field.keys) {
+        _ if field.values.is_empty() => field.lost.is_none(),
+        Some((line, values)) if *values != field.values => {
+            field.lost.get_or_insert(Lost::Replaced(*line));
             true
         }
-        Some((line, _)) => entry.lost.is_none() && *line == entry.line,
+        Some((line, _)) => field.lost.is_none() && *line == field.line,
         None => true,
     });
-    entries.sort_by_key(|entry| entry.line);
-    entries.dedup();
-    Ok(entries)
+    fields.sort_by_key(|field| field.line);
+    fields.dedup();
+    Ok(fields)
 }
 
-fn add_pairs(pairs: &[Pair], above: &Entry, entries: &mut Vec<Entry>) {
+fn add_pairs(pairs: &[Pair], above: &Field, fields: &mut Vec<Field>) {
     // etcd passes the keys through JSON, which sorts them.
     let mut pairs: Vec<_> = pairs.iter().collect();
     pairs.sort_by_key(|pair| &pair.key);
@@ -70,33 +70,33 @@ fn add_pairs(pairs: &[Pair], above: &Entry, entries: &mut Vec<Entry>) {
         let replaced = earlier.iter().filter(|pair| !pair.is_merged);
         let replaced = replaced.map(|pair| (pair, Some(Lost::Replaced(last.line))));
         for (pair, lost) in replaced.chain([(last, None)]) {
-            let mut entry = Entry { line: pair.line, lost: above.lost.or(lost), ..above.clone() };
-            entry.keys.push(pair.key.to_lowercase());
-            add_node(&pair.node, &mut entry, entries);
+            let mut field = Field { line: pair.line, lost: above.lost.or(lost), ..above.clone() };
+            field.keys.push(pair.key.to_lowercase());
+            add_node(&pair.node, &mut field, fields);
             if !matches!(pair.node.value, Value::Mapping(_)) {
-                entries.push(entry);
+                fields.push(field);
             }
         }
     }
 }
 
-/// Adds the texts of a node to `entry`, and its keys to `entries`.
-fn add_node(node: &Node, entry: &mut Entry, entries: &mut Vec<Entry>) {
-    entry.is_aliased |= node.is_aliased.get();
+/// Adds the texts of a node to `field`, and its keys to `fields`.
+fn add_node(node: &Node, field: &mut Field, fields: &mut Vec<Field>) {
+    field.is_aliased |= node.is_aliased.get();
     match &node.value {
         Value::Null => {}
-        Value::Text(text) => entry.values.push(text.clone()),
+        Value::Text(text) => field.values.push(text.clone()),
         Value::List(items) => {
             for item in items {
                 match item.value {
-                    Value::Null => entry.values.push(String::new()),
-                    _ => add_node(item, entry, entries),
+                    Value::Null => field.values.push(String::new()),
+                    _ => add_node(item, field, fields),
                 }
             }
         }
         Value::Mapping(pairs) => {
-            let above = Entry { keys: entry.keys.clone(), values: Vec::new(), ..*entry };
-            add_pairs(pairs, &above, entries);
+            let above = Field { keys: field.keys.clone(), values: Vec::new(), ..*field };
+            add_pairs(pairs, &above, fields);
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Finds the user of a request of the v2 API, and checks the rights.
 
 use super::V2;
+use super::accounts::{ROOT, Role, User};
 use super::auth::{GUEST, Source};
-use super::records::{ROOT, Role, User};
 use crate::auth::login::{self, LOGGED_CHARS_MAX};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use sha2::{Digest, Sha256};

@@ -4,7 +4,7 @@
 //!
 //! Source: etcd `server/etcdserver/api/v2auth`.
 
-use super::records::{Permissions, ROOT, Role, User, from_json, refusal};
+use super::accounts::{Permissions, ROOT, Role, User, from_json, refusal};
 use super::{Failure, V2};
 use crate::auth::login;
 use crate::error::Error;
@@ -24,7 +24,7 @@ pub(super) const ROLES: &str = "/2/roles/";
 /// The role of requests without a user.
 pub(super) const GUEST: &str = "guest";
 
-/// Where a record is read.
+/// Where a user or a role is read.
 #[derive(Clone, Copy)]
 pub(super) enum Source {
     Memory,
@@ -138,7 +138,7 @@ impl V2 {
     }
 
     pub(super) async fn user(&self, name: &str, source: Source) -> Result<User, Failure> {
-        let user = self.record(USERS, name, source).await?.map(User::with_own_role);
+        let user = self.account(USERS, name, source).await?.map(User::with_own_role);
         user.ok_or_else(|| refusal(404, format_args!("User {name} does not exist.")))
     }
 
@@ -146,7 +146,7 @@ impl V2 {
         if name == ROOT {
             return Ok(Role::with_all_keys(ROOT));
         }
-        let role = self.record(ROLES, name, source).await?;
+        let role = self.account(ROLES, name, source).await?;
         role.ok_or_else(|| refusal(404, format_args!("Role {name} does not exist.")))
     }
 
@@ -197,7 +197,7 @@ impl V2 {
         names.map(|name| String::from_utf8_lossy(name).into_owned()).collect()
     }
 
-    async fn record<T: DeserializeOwned + Default>(
+    async fn account<T: DeserializeOwned + Default>(
         &self,
         dir: &str,
         name: &str,
@@ -220,14 +220,14 @@ impl V2 {
         }
     }
 
-    /// Writes a record, with the condition that it already exists or that it does not exist yet.
+    /// Writes a user or a role, with the condition that it already exists or that it does not exist yet.
     async fn save(
         &self,
         path: String,
-        record: &impl Serialize,
+        account: &impl Serialize,
         exists: bool,
     ) -> Result<(), Failure> {
-        self.change(Request { prev_exist: Some(exists), ..Request::put(path, go_json(record)) })
+        self.change(Request { prev_exist: Some(exists), ..Request::put(path, go_json(account)) })
             .await
     }
 

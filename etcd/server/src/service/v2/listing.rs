@@ -2,9 +2,9 @@
 //!
 //! Each user is shown with the permissions of its roles. So a list can be far longer than the store.
 
+use super::accounts::{ROOT, User, refusal};
 use super::auth::{ROLES, Source, USERS};
 use super::keys::SHORT_BYTES_MAX;
-use super::records::{ROOT, User, refusal};
 use super::{Failure, V2};
 use crate::error::Error;
 use crate::service::encode::Holding;
@@ -15,7 +15,7 @@ use bytes::Bytes;
 const BYTES_MAX: usize = 8 << 20;
 
 /// The bytes that each user or role counts in addition to its JSON. A role that does not exist counts them too.
-const RECORD_BYTES: usize = 32;
+const ACCOUNT_BYTES: usize = 32;
 
 /// A response in progress.
 #[derive(Default)]
@@ -27,7 +27,7 @@ struct Listing {
 impl Listing {
     /// Appends JSON to the response, with a comma after an earlier object. Fails if the list exceeds its limit.
     fn add(&mut self, json: &str) -> Result<(), Failure> {
-        self.read_bytes += json.len() + RECORD_BYTES;
+        self.read_bytes += json.len() + ACCOUNT_BYTES;
         if self.read_bytes > BYTES_MAX {
             let mib = BYTES_MAX >> 20;
             let text = format!("the list has more than {mib} MiB. Ask for single users and roles");

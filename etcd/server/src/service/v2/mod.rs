@@ -4,23 +4,23 @@
 //! pending   counts what the writes in progress may add
 //! keys      reads, writes and watches keys
 //! members   the members, and the statistics
-//! records   users and roles, as the store has them
+//! accounts  users and roles, as the store has them
 //! auth      changes users and roles
 //! listing   lists users and roles
 //! access    finds the user of a request, and checks the rights
 //! ```
 
 mod access;
+mod accounts;
 pub(crate) mod auth;
 mod keys;
 mod listing;
 mod members;
 mod pending;
-mod records;
 
 pub(crate) use access::{Credentials, LastPassword};
+pub(crate) use accounts::from_json;
 pub(crate) use keys::Answer;
-pub(crate) use records::from_json;
 
 use super::cluster::Cluster;
 use crate::error::Error;

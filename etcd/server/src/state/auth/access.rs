@@ -2,8 +2,8 @@
 //!
 //! All members must come to the same result for an entry. So each check is exactly that of etcd.
 
-use super::records::{Account, Auth};
 use super::rights::{Right, is_backwards, ranges_with};
+use super::rows::{Account, Auth};
 use super::tree::Tree;
 use crate::error::Error;
 use crate::state::cluster_version::ClusterVersion;

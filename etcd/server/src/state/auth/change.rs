@@ -1,8 +1,8 @@
 //! The entries that change users and roles.
 
 use super::order;
-use super::records::{Auth, ROOT, StoredRole, StoredUser};
 use super::rights::has_keys;
+use super::rows::{Auth, ROOT, StoredRole, StoredUser};
 use crate::error::Error;
 use crate::messages::{KeyPermission, UserAddOptions};
 use crate::state::cluster_version::ClusterVersion;
@@ -134,7 +134,7 @@ impl AuthChange {
             }
             Self::ChangePassword { user, password } => {
                 let old = find_user(auth, user)?;
-                let is_stored = old.may_have_password() || version.stores_useless_records();
+                let is_stored = old.may_have_password() || version.stores_useless_rows();
                 auth.put_user(store, with_password(old, is_stored.then_some(password))?);
                 ("changed a password of a user", Some(user), None)
             }

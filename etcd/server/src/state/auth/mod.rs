@@ -3,7 +3,7 @@
 //! ```text
 //! rights    the keys that a user may read or write
 //! tree      etcd's answer for a range that ends before it begins
-//! records   Auth: users and roles in memory and in the database
+//! rows      Auth: users and roles in memory and in the database
 //! access    checks a request against the rights of its user
 //! order     sorts permissions as Go does
 //! change    the entries that change users and roles
@@ -15,8 +15,8 @@
 mod access;
 mod change;
 mod order;
-mod records;
 mod rights;
+mod rows;
 #[cfg(test)]
 mod tests;
 mod tokens;
@@ -24,6 +24,6 @@ mod tree;
 
 pub(crate) use access::Access;
 pub(crate) use change::{AuthChange, check_name, check_permission, hash_password};
-pub(crate) use records::{Auth, ROOT};
 pub(crate) use rights::Right;
+pub(crate) use rows::{Auth, ROOT};
 pub(crate) use tokens::Tokens;

@@ -73,7 +73,7 @@ impl Log {
 }
 
 #[test]
-fn the_records_are_those_of_etcd_and_survive_a_restart() {
+fn the_rows_are_those_of_etcd_and_survive_a_restart() {
     let Log { state, dir, .. } = Log::new();
     let value =
         |bucket, key: &'static str| state.store.value(bucket, &key.into()).unwrap().unwrap();

@@ -1,4 +1,4 @@
-//! Compares the members: each record of their databases, and their members, voters and versions.
+//! Compares the members: each row of their databases, and their members, voters and versions.
 
 use super::History;
 use super::member::Member;
@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 /// The value for each bucket and key. What is not in the database has a bucket whose name is in brackets.
-type Records = BTreeMap<(Bytes, Bytes), Bytes>;
+type Rows = BTreeMap<(Bytes, Bytes), Bytes>;
 
 /// etcd's `authpb.User`.
 #[derive(Message)]
@@ -40,7 +40,7 @@ impl History {
         let all =
             until("the members are at one index, and have finished their compactions", || {
                 let (_, index) = self.agreement()?;
-                let all = self.cluster.running().into_iter().map(|at| self.records(at));
+                let all = self.cluster.running().into_iter().map(|at| self.rows(at));
                 let all = all.collect::<Option<Vec<_>>>()?;
                 // A lease may have expired meanwhile.
                 (self.agreement()?.1 == index).then_some(all)
@@ -48,9 +48,9 @@ impl History {
         let name =
             |at: u64| format!("{} ({})", self.cluster[at].site.name, self.cluster[at].program);
         let mut differences = Vec::new();
-        for (at, records) in (1..).zip(&all) {
-            for key in all[0].keys().chain(records.keys().filter(|key| !all[0].contains_key(key))) {
-                let (first, other) = (all[0].get(key), records.get(key));
+        for (at, rows) in (1..).zip(&all) {
+            for key in all[0].keys().chain(rows.keys().filter(|key| !all[0].contains_key(key))) {
+                let (first, other) = (all[0].get(key), rows.get(key));
                 if first != other {
                     let (left, right) = (name(1), name(at));
                     differences.push(format!("{key:?}\n  {left}: {first:?}\n  {right}: {other:?}"));
@@ -58,7 +58,7 @@ impl History {
             }
         }
         let shown = differences[..differences.len().min(8)].join("\n");
-        assert!(differences.is_empty(), "{} records differ:\n{shown}", differences.len());
+        assert!(differences.is_empty(), "{} rows differ:\n{shown}", differences.len());
         let version = format!("{}.0", self.release);
         assert_eq!(all[0][&key("(version)", "")], version);
     }
@@ -87,37 +87,37 @@ impl History {
         });
     }
 
-    /// Returns all that a member has. Returns `None` while it removes compacted records, or if it does not answer.
-    fn records(&self, at: u64) -> Option<Records> {
+    /// Returns all that a member has. Returns `None` while it removes compacted rows, or if it does not answer.
+    fn rows(&self, at: u64) -> Option<Rows> {
         let members = self.cluster[at].members()?;
-        let mut records = self.database(at)?;
-        let compaction = |name| records.get(&key("meta", name)).cloned();
+        let mut rows = self.database(at)?;
+        let compaction = |name| rows.get(&key("meta", name)).cloned();
         let compacted = compaction("finishedCompactRev");
         if compaction("scheduledCompactRev") != compacted {
             return None;
         }
         // Wait until the database has its storage version. etcd writes it 4 s late if its first attempt fails.
-        if self.release >= "3.6" && !records.contains_key(&key("meta", "storageVersion")) {
+        if self.release >= "3.6" && !rows.contains_key(&key("meta", "storageVersion")) {
             return None;
         }
         if self.release == "3.4" {
-            normalize_3_4(&mut records, compacted.as_deref().unwrap_or_default());
+            normalize_3_4(&mut rows, compacted.as_deref().unwrap_or_default());
         }
         let voters = snapshot(&self.cluster[at])?.conf_state;
         for (name, mut ids) in [("voters", voters.voters), ("learners", voters.learners)] {
             ids.sort();
-            records.insert(key("(raft)", name), format!("{ids:?}").into());
+            rows.insert(key("(raft)", name), format!("{ids:?}").into());
         }
         for member in members {
             let id = format!("{:x}", member.id);
-            records.insert(key("(members)", &id), format!("{member:?}").into());
+            rows.insert(key("(members)", &id), format!("{member:?}").into());
         }
         let version = self.cluster[at].site.versions()?["etcdcluster"].as_str()?.to_owned();
-        records.insert(key("(version)", ""), version.into());
-        Some(records)
+        rows.insert(key("(version)", ""), version.into());
+        Some(rows)
     }
 
-    fn database(&self, at: u64) -> Option<Records> {
+    fn database(&self, at: u64) -> Option<Rows> {
         let (client, mut file) =
             (self.cluster[at].client(ROOT).ok()?, tempfile::tempfile().unwrap());
         wait(async {
@@ -127,15 +127,15 @@ impl History {
             }
         });
         let database = Database::read_only(Box::new(file), &Options::default()).unwrap().unwrap();
-        let mut records = Records::new();
+        let mut rows = Rows::new();
         for name in database.buckets().unwrap() {
-            records.insert(("(buckets)".into(), name.clone()), Bytes::new());
-            for record in database.bucket(&name).unwrap().unwrap().range(..) {
-                let (key, value) = record.unwrap();
-                records.insert((name.clone(), key), value);
+            rows.insert(("(buckets)".into(), name.clone()), Bytes::new());
+            for row in database.bucket(&name).unwrap().unwrap().range(..) {
+                let (key, value) = row.unwrap();
+                rows.insert((name.clone(), key), value);
             }
         }
-        Some(records)
+        Some(rows)
     }
 }
 
@@ -150,8 +150,8 @@ fn snapshot(member: &Member) -> Option<SnapshotMetadata> {
 }
 
 /// Takes out the differences that members of etcd 3.4 have among themselves.
-fn normalize_3_4(records: &mut Records, compacted: &[u8]) {
-    records.retain(|(bucket, key), value| match &bucket[..] {
+fn normalize_3_4(rows: &mut Rows, compacted: &[u8]) {
+    rows.retain(|(bucket, key), value| match &bucket[..] {
         // The index is that of the last change of keys or users, or that of a later snapshot.
         b"meta" => key != "consistent_index",
         // A promotion or a publication does not reach this bucket. The members in memory are compared.

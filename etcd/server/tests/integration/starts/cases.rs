@@ -4,7 +4,7 @@ use super::scene::Scene;
 use super::steps::{
     ending, found, has, join, put, refusal, replace_dir, restore, site, start_alone,
 };
-use super::table::{Cell, Flags, Left, Origin, Others, Outcome};
+use super::table::{Cell, Flags, Left, Origin, Others, Reaction};
 use crate::support::Program::Raftwire;
 use crate::support::{Site, copy_dir, initial_cluster, lead, learner_request, until_true};
 use raftwire_etcd::messages::{MemberAddResponse, MemberIdRequest};
@@ -39,7 +39,7 @@ fn the_only_voter_restarts_without_listening_after_a_clean_stop() {
 fn a_member_that_has_founded_again_ends_when_its_cluster_returns() {
     let (origin, left) = (Origin::Alone, Left::Nothing);
     let cell = Cell { origin, left, flags: Flags::First, others: Others::Down };
-    assert_eq!(Scene::new(cell, Raftwire, Raftwire).play(false), Outcome::ServesOld);
+    assert_eq!(Scene::new(cell, Raftwire, Raftwire).play(false), Reaction::ServesOld);
 }
 
 #[test]

@@ -25,7 +25,7 @@ use crate::support::Program::{self, Etcd, Raftwire};
 use scene::Scene;
 use std::sync::Mutex;
 use std::{env, panic, thread};
-use table::{Cell, Flags, Left, Origin, Others, Outcome};
+use table::{Cell, Flags, Left, Origin, Others, Reaction};
 
 const CELLS: usize = 4;
 /// How many cells run side by side. They mostly wait.
@@ -64,11 +64,11 @@ fn walk(check: impl Fn(Cell, bool) + Sync) {
 }
 
 /// Starts raftwire in a cell, beside `peers`. Asserts that it does what the table says.
-fn check(cell: Cell, peers: Program, is_late: bool) -> Outcome {
-    let outcome = Scene::new(cell, Raftwire, peers).play(is_late);
-    println!("{cell:?} beside {peers:?}: {outcome:?}");
-    assert!(cell.allowed().contains(&outcome), "{cell:?}: {outcome:?}");
-    outcome
+fn check(cell: Cell, peers: Program, is_late: bool) -> Reaction {
+    let reaction = Scene::new(cell, Raftwire, peers).play(is_late);
+    println!("{cell:?} beside {peers:?}: {reaction:?}");
+    assert!(cell.allowed().contains(&reaction), "{cell:?}: {reaction:?}");
+    reaction
 }
 
 #[test]
@@ -84,18 +84,18 @@ fn no_start_is_worse_than_that_of_etcd() {
     walk(|cell, is_late| {
         let ours = check(cell, ETCD, is_late);
         let etcd = || {
-            let outcome = Scene::new(cell, ETCD, ETCD).play(is_late);
-            println!("{cell:?} with etcd: {outcome:?}");
-            outcome
+            let reaction = Scene::new(cell, ETCD, ETCD).play(is_late);
+            println!("{cell:?} with etcd: {reaction:?}");
+            reaction
         };
         match ours {
-            Outcome::Serves => {}
-            Outcome::ServesOld => {
-                assert!((0..ETCD_RUNS_MAX).any(|_| etcd() == Outcome::ServesOld), "{cell:?}");
+            Reaction::Serves => {}
+            Reaction::ServesOld => {
+                assert!((0..ETCD_RUNS_MAX).any(|_| etcd() == Reaction::ServesOld), "{cell:?}");
             }
             // A start without its votes is not safe, also if it goes well this time.
-            Outcome::Refuses | Outcome::Waits => {
-                assert!(etcd() != Outcome::Serves || cell.forgets_votes(), "{cell:?}");
+            Reaction::Refuses | Reaction::Waits => {
+                assert!(etcd() != Reaction::Serves || cell.forgets_votes(), "{cell:?}");
             }
         }
     });
@@ -107,7 +107,7 @@ fn check_first_member(peers: Program) {
         for (left, is_late) in [(Left::Nothing, true), (Left::Nothing, false), (Left::Copy, true)] {
             let cell =
                 Cell { origin: Origin::Alone, left, flags: Flags::First, others: Others::Follow };
-            scope.spawn(move || assert_eq!(check(cell, peers, is_late), Outcome::Refuses));
+            scope.spawn(move || assert_eq!(check(cell, peers, is_late), Reaction::Refuses));
         }
     });
 }

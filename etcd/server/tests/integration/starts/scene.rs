@@ -1,7 +1,7 @@
 //! Makes the cluster of a cell, and watches how its member `a` starts again.
 
 use super::steps::{self, found, has, join, put, site, try_has, try_put};
-use super::table::{Cell, Flags, Left, Origin, Others, Outcome};
+use super::table::{Cell, Flags, Left, Origin, Others, Reaction};
 use crate::support::{Program, Site, copy_dir, initial_cluster, lead, until};
 use rustix::process::Signal;
 use std::fs;
@@ -105,36 +105,36 @@ impl Scene {
     }
 
     /// Lets `a` lose its files, and starts it. With `is_late`, running members elect a leader first.
-    pub(super) fn play(mut self, is_late: bool) -> Outcome {
+    pub(super) fn play(mut self, is_late: bool) -> Reaction {
         self.lose();
         if is_late && matches!(self.cell.others, Others::Follow | Others::Lead) {
             put(&self.b, "later");
         }
         self.a.start(self.own);
-        let is_decided_alone = self.cell.allowed() == [Outcome::ServesOld];
-        let mut outcome = Outcome::Waits;
+        let is_decided_alone = self.cell.allowed() == [Reaction::ServesOld];
+        let mut reaction = Reaction::Waits;
         if matches!(self.cell.others, Others::OneDown | Others::Down) {
-            outcome = self.watch((!is_decided_alone).then_some(ALONE_TIME));
+            reaction = self.watch((!is_decided_alone).then_some(ALONE_TIME));
             let down = [&self.b, &self.c].into_iter().filter(|it| it.program().is_none());
             down.for_each(|site| site.start(self.peers));
         }
-        if outcome == Outcome::Waits {
-            outcome = self.watch(match self.own {
-                _ if self.cell.allowed() == [Outcome::Waits] => Some(ALONE_TIME),
+        if reaction == Reaction::Waits {
+            reaction = self.watch(match self.own {
+                _ if self.cell.allowed() == [Reaction::Waits] => Some(ALONE_TIME),
                 Program::Raftwire => None,
                 Program::Etcd(_) => Some(ETCD_TIME_MAX),
             });
         }
         if self.own == Program::Raftwire {
-            self.check_advice(outcome);
+            self.check_advice(reaction);
         }
-        if self.cell.others != Others::None && outcome != Outcome::ServesOld {
+        if self.cell.others != Others::None && reaction != Reaction::ServesOld {
             assert!(has(&self.b, "late"));
             if self.has_written && !has(&self.b, "new") {
-                return Outcome::ServesOld;
+                return Reaction::ServesOld;
             }
         }
-        outcome
+        reaction
     }
 
     fn lose(&mut self) {
@@ -164,28 +164,28 @@ impl Scene {
 
     /// Writes and reads at `a` until it answers or ends. Without a `time`, it must do one of these.
     #[expect(clippy::disallowed_methods, reason = "the members run in real time")]
-    fn watch(&mut self, time: Option<Duration>) -> Outcome {
+    fn watch(&mut self, time: Option<Duration>) -> Reaction {
         let begin = Instant::now();
         until("the member serves or ends", || {
             if self.a.exit_status().is_some() {
-                return Some(Outcome::Refuses);
+                return Some(Reaction::Refuses);
             }
             self.has_written = self.has_written || try_put(&self.a, "new");
             match try_has(&self.a, "late") {
-                Some(false) => Some(Outcome::ServesOld),
-                Some(true) if self.has_written => Some(Outcome::Serves),
-                _ => time.filter(|time| begin.elapsed() > *time).map(|_| Outcome::Waits),
+                Some(false) => Some(Reaction::ServesOld),
+                Some(true) if self.has_written => Some(Reaction::Serves),
+                _ => time.filter(|time| begin.elapsed() > *time).map(|_| Reaction::Waits),
             }
         })
     }
 
-    fn check_advice(&self, outcome: Outcome) {
-        let words = match outcome {
-            Outcome::Refuses => steps::last_words(&self.a),
+    fn check_advice(&self, reaction: Reaction) {
+        let words = match reaction {
+            Reaction::Refuses => steps::last_words(&self.a),
             // The others are back, and can reach it.
-            Outcome::ServesOld if self.cell.others != Others::None => steps::ending(&self.a),
-            Outcome::Waits => return assert!(self.a.log().contains("waiting for a founder")),
-            Outcome::Serves | Outcome::ServesOld => return,
+            Reaction::ServesOld if self.cell.others != Others::None => steps::ending(&self.a),
+            Reaction::Waits => return assert!(self.a.log().contains("waiting for a founder")),
+            Reaction::Serves | Reaction::ServesOld => return,
         };
         assert!(WAYS_OUT.iter().any(|way| words.contains(way)), "{:?}: {words}", self.cell);
     }

@@ -45,7 +45,7 @@ pub(super) enum Others {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum Reaction {
     /// It has all acknowledged writes, and the cluster has those that it acknowledges.
     Serves,
     /// It answers a linearizable read with an old state, or acknowledges a write that the cluster lacks.
@@ -86,8 +86,8 @@ impl Cell {
         !matches!(self.left, Left::All | Left::Log)
     }
 
-    pub(super) fn allowed(self) -> &'static [Outcome] {
-        use Outcome::{Refuses, Serves, ServesOld, Waits};
+    pub(super) fn allowed(self) -> &'static [Reaction] {
+        use Reaction::{Refuses, Serves, ServesOld, Waits};
         let is_unreached = matches!(self.others, Others::None | Others::Down);
         match (self.left, self.origin) {
             (Left::All, _) => &[Serves],

@@ -184,7 +184,7 @@ impl Auth {
         users.filter(|user| user.has_role(role)).cloned().collect()
     }
 
-    /// Returns the permissions of all roles of a user, in the order of the records.
+    /// Returns the permissions of all roles of a user, in the order of the rows.
     pub(super) fn permissions<'a>(
         &'a self,
         user: &'a StoredUser,
@@ -212,13 +212,13 @@ impl fmt::Debug for Auth {
     }
 }
 
-/// Decodes all records of a bucket. They are copied, so that they keep no page of the database in memory.
+/// Decodes all rows of a bucket. They are copied, so that they keep no page of the database in memory.
 fn load_bucket<M: Message + Default>(
     store: &Store,
     bucket: &'static str,
 ) -> Result<BTreeMap<Bytes, M>, StoreError> {
     let decode = |(key, value): (Bytes, Bytes)| match M::decode(&*value) {
-        Ok(record) => Ok((Bytes::copy_from_slice(&key), record)),
+        Ok(row) => Ok((Bytes::copy_from_slice(&key), row)),
         Err(_) => Err(invalid(bucket, &key, "the value is not a user or a role")),
     };
     store.values(bucket)?.into_iter().map(decode).collect()

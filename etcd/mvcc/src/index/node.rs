@@ -14,15 +14,15 @@ use std::cmp::Ordering;
 ///
 /// A search mostly compares numbers, which are the first bytes after the prefix. So it needs few cache lines.
 #[derive(Debug)]
-pub(super) struct Block<T> {
+pub(super) struct Node<T> {
     /// What all keys begin with.
     prefix: Vec<u8>,
     /// The rests of the keys, one after the other.
     rests: Vec<u8>,
     /// Where each of them ends.
     ends: Vec<usize>,
-    /// The [`head`] of each of them.
-    heads: Vec<u64>,
+    /// The [`hint`] of each of them.
+    hints: Vec<u64>,
     pub(super) items: Vec<T>,
 }
 
@@ -39,19 +39,19 @@ impl Key<'_> {
     }
 }
 
-impl<T> Default for Block<T> {
+impl<T> Default for Node<T> {
     fn default() -> Self {
         Self {
             prefix: Vec::new(),
             rests: Vec::new(),
             ends: Vec::new(),
-            heads: Vec::new(),
+            hints: Vec::new(),
             items: Vec::new(),
         }
     }
 }
 
-impl<T> Block<T> {
+impl<T> Node<T> {
     pub(super) fn len(&self) -> usize {
         self.ends.len()
     }
@@ -73,12 +73,12 @@ impl<T> Block<T> {
         let Some(rest) = key.strip_prefix(&self.prefix[..]) else {
             return Err(if key < &self.prefix[..] { 0 } else { self.len() });
         };
-        let head = head(rest);
-        let mut low = self.heads.partition_point(|other| *other < head);
-        if self.heads.get(low) != Some(&head) {
+        let hint = hint(rest);
+        let mut low = self.hints.partition_point(|other| *other < hint);
+        if self.hints.get(low) != Some(&hint) {
             return Err(low);
         }
-        let is_alone = self.heads.get(low + 1) != Some(&head);
+        let is_alone = self.hints.get(low + 1) != Some(&hint);
         let mut high = if is_alone { low + 1 } else { self.len() };
         while low < high {
             let middle = low.midpoint(high);
@@ -97,7 +97,7 @@ impl<T> Block<T> {
     }
 
     /// Adds a key at the position that `search` returned. If there are more than `len_max` keys then,
-    /// returns the upper ones as a new block.
+    /// returns the upper ones as a new node.
     pub(super) fn insert(
         &mut self,
         position: usize,
@@ -114,20 +114,20 @@ impl<T> Block<T> {
         }
         let (start, rest) = (self.start(position), &key[common..]);
         grow(&mut self.ends);
-        grow(&mut self.heads);
+        grow(&mut self.hints);
         grow(&mut self.items);
         let old_len = self.rests.len();
         self.rests.extend_from_slice(rest);
         self.rests.copy_within(start..old_len, start + rest.len());
         self.rests[start..start + rest.len()].copy_from_slice(rest);
-        self.heads.insert(position, head(rest));
+        self.hints.insert(position, hint(rest));
         self.ends.insert(position, start);
         self.ends[position..].iter_mut().for_each(|end| *end += rest.len());
         self.items.insert(position, item);
         if self.len() <= len_max {
             return None;
         }
-        // Keys are often added in ascending order. Their blocks stay full.
+        // Keys are often added in ascending order. Their nodes stay full.
         let is_last = position + 1 == self.len();
         let first = if is_last { position } else { self.len() / 2 };
         let start = self.start(first);
@@ -135,7 +135,7 @@ impl<T> Block<T> {
             prefix: self.prefix.clone(),
             rests: self.rests.split_off(start),
             ends: self.ends.split_off(first).into_iter().map(|end| end - start).collect(),
-            heads: self.heads.split_off(first),
+            hints: self.hints.split_off(first),
             items: self.items.split_off(first),
         };
         self.fit();
@@ -148,7 +148,7 @@ impl<T> Block<T> {
         self.ends.remove(position);
         self.ends[position..].iter_mut().for_each(|end| *end -= range.len());
         self.rests.drain(range);
-        self.heads.remove(position);
+        self.hints.remove(position);
         self.items.remove(position);
     }
 
@@ -164,28 +164,28 @@ impl<T> Block<T> {
     fn set_prefix(&mut self, len: usize) {
         let bytes = self.rests.len() + self.len() * self.prefix.len() - self.len() * len;
         let (mut rests, mut ends) = (Vec::with_capacity(bytes), Vec::with_capacity(self.len()));
-        let mut heads = Vec::with_capacity(self.len());
+        let mut hints = Vec::with_capacity(self.len());
         for position in 0..self.len() {
             let start = rests.len();
             rests.extend_from_slice(self.prefix.get(len..).unwrap_or_default());
             rests.extend_from_slice(&self.rest(position)[len.saturating_sub(self.prefix.len())..]);
             ends.push(rests.len());
-            heads.push(head(&rests[start..]));
+            hints.push(hint(&rests[start..]));
         }
         self.prefix = self.key(0).to_vec()[..len].to_vec();
-        (self.rests, self.ends, self.heads) = (rests, ends, heads);
+        (self.rests, self.ends, self.hints) = (rests, ends, hints);
     }
 }
 
-/// Returns the first 8 bytes of a key as a number, with zeros for missing ones. A lower head has the lower key.
-fn head(key: &[u8]) -> u64 {
+/// Returns the first 8 bytes of a key as a number, with zeros for missing ones. A lower hint has the lower key.
+fn hint(key: &[u8]) -> u64 {
     match key.first_chunk() {
         Some(first) => u64::from_be_bytes(*first),
-        None => (0..).zip(key).fold(0, |head, (at, byte)| head | u64::from(*byte) << (56 - 8 * at)),
+        None => (0..).zip(key).fold(0, |hint, (at, byte)| hint | u64::from(*byte) << (56 - 8 * at)),
     }
 }
 
-/// Reserves memory for a few more items, because most blocks never become full.
+/// Reserves memory for a few more items, because most nodes never become full.
 fn grow<T>(items: &mut Vec<T>) {
     if items.len() == items.capacity() {
         items.reserve_exact(8);

@@ -1,4 +1,4 @@
-//! The records of the bucket `key`.
+//! The rows of the bucket `key`.
 
 use crate::error::Error;
 use crate::messages::KeyValue;
@@ -9,7 +9,7 @@ use prost::Message;
 
 /// A change of a key, as the file stores it.
 #[derive(Clone, Debug)]
-pub(crate) struct Record {
+pub(crate) struct Row {
     pub(crate) revision: Revision,
     pub(crate) deleted: bool,
     /// An encoded [`KeyValue`]. That of a deletion has only the key.
@@ -36,7 +36,7 @@ pub(crate) fn deleted_pair(key: &[u8]) -> Bytes {
     KeyValue { key, ..KeyValue::default() }.encode_to_vec().into()
 }
 
-/// Returns the error for a record whose key is not a revision.
+/// Returns the error for a row whose key is not a revision.
 pub(crate) fn invalid_key(key: &[u8]) -> Error {
     Error::Invalid { bucket: schema::KEY, key: key.to_vec(), reason: "the key is not a revision" }
 }
