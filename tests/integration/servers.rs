@@ -148,7 +148,7 @@ impl Etcd {
     fn call(&self, method: &str, body: &Value) -> Value {
         let body = body.to_string();
         let request = format!(
-            "POST /v3/cluster/member/{method} HTTP/1.1\r\nHost: a\r\nContent-Length: {}\r\n\r\n{body}",
+            "POST /v3/{method} HTTP/1.1\r\nHost: a\r\nContent-Length: {}\r\n\r\n{body}",
             body.len()
         );
         let response = exchange(self.clients, None, &request);
@@ -156,10 +156,19 @@ impl Etcd {
         serde_json::from_str(&response.body).unwrap()
     }
 
+    /// Changes the members, once raft accepts another change.
+    ///
+    /// etcd 3.4 and 3.5 answer a change before raft counts it as applied. Until then raft drops the next
+    /// change, whose client gets no answer. A linearizable read needs a later `Ready` of raft, so it ends after that.
+    fn change_members(&self, method: &str, body: &Value) -> Value {
+        self.call("kv/range", &json!({"key": "YQ=="}));
+        self.call(&format!("cluster/member/{method}"), body)
+    }
+
     /// Adds a member without a vote, which listens at `url`.
     fn add_learner(&self, url: &str) -> MemberId {
         let urls = [url];
-        let added = self.call("add", &json!({"peerURLs": urls, "isLearner": true}));
+        let added = self.change_members("add", &json!({"peerURLs": urls, "isLearner": true}));
         MemberId(added["member"]["ID"].as_str().unwrap().parse().unwrap())
     }
 }
@@ -196,7 +205,7 @@ fn joins_over_tls(release: &str, options: &[&str], tls: TlsConfig) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url: PeerUrl = format!("https://{}", listener.local_addr().unwrap()).parse().unwrap();
     let learner = etcd.add_learner(&url.to_string());
-    let list = etcd.call("list", &json!({}));
+    let list = etcd.call("cluster/member/list", &json!({}));
     let id = |value: &Value| value.as_str().unwrap().parse::<u64>().unwrap();
     let server = list["members"].as_array().unwrap().iter().find(|it| it["name"] == "a").unwrap();
     let server = MemberId(id(&server["ID"]));
@@ -386,7 +395,7 @@ fn compare_over(tls: Option<&Tls>, release: &str) {
     };
     // etcd accepts one learner at a time.
     let removed = etcd.add_learner("http://127.0.0.1:1");
-    etcd.call("remove", &json!({"ID": removed.0.to_string()}));
+    etcd.change_members("remove", &json!({"ID": removed.0.to_string()}));
     let learner = etcd.add_learner("http://127.0.0.1:2");
     let embedded =
         ["/version", "/members"].map(|path| (path, exchange(etcd.peers, tls, &get(path))));

@@ -9,11 +9,13 @@ use tonic::Status;
 
 /// Tries to add a learner. The list of members tells whether that has worked.
 fn add_learner(site: &Site, url: &str) {
+    site.wait_for_last_change();
     let _ = site.answer::<()>("Cluster/MemberAdd", &learner_request(url));
 }
 
 fn update(site: &Site, id: u64, url: String) -> Result<(), Status> {
     let request = MemberUpdateRequest { id, peer_urls: vec![url] };
+    site.wait_for_last_change();
     site.answer("Cluster/MemberUpdate", &request)
 }
 

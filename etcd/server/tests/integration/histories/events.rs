@@ -3,7 +3,7 @@
 use super::History;
 use super::member::{Member, Program, SNAPSHOT_ENTRIES};
 use super::users::ROOT;
-use crate::support::{learner_request, until, voter_request};
+use crate::support::{learner_request, range_request, until, voter_request};
 use prost::Message;
 use raftwire_etcd::messages::{MemberIdRequest, MemberUpdateRequest};
 use raftwire_testkit::port::ReservedPort;
@@ -197,6 +197,8 @@ impl History {
     ) {
         // The leader drops a change while it has not applied the one before.
         let (leader, any) = (self.settle(), self.any_member());
+        // The status of etcd is ahead of its raft: see `Site::wait_for_last_change`. An alarm may refuse this read.
+        let _ = self.cluster[leader].ask::<()>(ROOT, "KV/Range", &range_request("a", ""));
         // etcd 3.4 passes a promotion to the leader without the token, and then tries again until its timeout.
         let at = if path == PROMOTE && self.release == "3.4" { leader } else { any };
         self.send(at, ROOT, path, request);

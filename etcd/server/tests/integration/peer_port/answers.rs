@@ -13,6 +13,7 @@ use serde_json::Value;
 use tokio::sync::Semaphore;
 
 fn remove(cluster: &Cluster, id: u64) {
+    cluster[1].wait_for_last_change();
     until_true("a member is removed", || {
         let removed = cluster[1].call::<()>("Cluster/MemberRemove", MemberIdRequest { id });
         removed.map_or_else(|error| error.message().contains("not found"), |()| true)

@@ -25,6 +25,7 @@ fn start(programs: [Program; 2]) -> Cluster {
 }
 
 fn add_learner(cluster: &Cluster, url: String) -> u64 {
+    cluster[1].wait_for_last_change();
     cluster[1].change("Cluster/MemberAdd", learner_request(url));
     cluster[1].members(false).iter().find(|member| member.is_learner).unwrap().id
 }

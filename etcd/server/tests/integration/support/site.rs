@@ -279,6 +279,15 @@ impl Site {
         pairs.map(|pair| (String::from_utf8(pair.key.to_vec()).unwrap(), pair)).collect()
     }
 
+    /// Waits until a leader of etcd accepts another change of members.
+    ///
+    /// A change may get its answer before the leader's raft counts it as applied. Until then raft drops the next
+    /// change, whose client gets no answer. A linearizable read needs a later `Ready` of raft, so it ends after that.
+    #[track_caller]
+    pub(crate) fn wait_for_last_change(&self) {
+        self.ask::<RangeResponse>("KV/Range", &range_request("a", ""));
+    }
+
     #[track_caller]
     pub(crate) fn members(&self, linearizable: bool) -> Vec<ClusterMember> {
         self.ask::<MembersResponse>("Cluster/MemberList", &MemberListRequest { linearizable })

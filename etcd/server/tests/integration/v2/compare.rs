@@ -263,6 +263,9 @@ impl Run {
         for line in script.trim().lines() {
             let mut words = line.trim().splitn(4, ' ').chain(["-", ""]);
             let [method, target, user, body] = [(); 4].map(|()| words.next().unwrap());
+            if target.starts_with("/v2/members") {
+                site.wait_for_last_change();
+            }
             let authorization = basic(user);
             let fields = [JSON, ("authorization", &authorization)];
             let fields = &fields[..if user == "-" { 1 } else { 2 }];
