@@ -225,7 +225,13 @@ impl<M: RaftMessage> StreamDecoder<M> {
     /// Whether all received bytes are decoded, and they end with a frame and a chunk.
     #[inline]
     pub(super) fn is_drained(&self) -> bool {
-        !self.is_decoding && self.body.is_between_chunks() && !self.is_within_frame()
+        self.body.is_between_chunks() && self.is_between_frames()
+    }
+
+    /// Whether all received frames are decoded, and no further one has begun.
+    #[inline]
+    pub(super) fn is_between_frames(&self) -> bool {
+        !self.is_decoding && !self.is_within_frame()
     }
 
     /// Whether the HTTP body has ended and all its messages are decoded.

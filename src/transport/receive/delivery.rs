@@ -166,7 +166,12 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
     }
 
     fn has_nothing_left(&self) -> bool {
-        self.decoder.is_drained()
+        let is_drained = self.decoder.is_drained();
+        #[cfg(feature = "compression")]
+        let is_drained = is_drained
+            || (self.unpacking.as_deref().is_some_and(Unpacking::is_drained)
+                && self.decoder.is_between_frames());
+        is_drained
             && self.held.len() == 0
             && self.held_groups.is_empty()
             && self.early.is_empty()
@@ -276,30 +281,10 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
         match read {
             Poll::Ready(Ok(0)) if self.may_be_silent() => Poll::Ready(Err(ConnectionError::Closed)),
             Poll::Ready(Ok(0)) => Poll::Ready(Err(self.decoder.finish())),
-            Poll::Ready(Ok(bytes)) => {
-                self.context.emit(&Event::Read { peer: self.peer.id, kind: self.kind });
-                self.counters.read(bytes);
-                self.since_yield.bytes += bytes;
-                self.timeout.progress_at(now);
-                self.busy_poll.received(now);
-                self.threshold.received();
-                let result = self.deliver(cx);
-                self.reads = self.reads.wrapping_add(1);
-                // Answers on a duplex connection need no delayed ACK setting, because the next append carries the TCP ACK.
-                if self.reads.is_multiple_of(READS_PER_ACK_HINT) && !self.is_answers {
-                    delay_acks(socket);
-                }
-                Poll::Ready(result)
-            }
+            Poll::Ready(Ok(bytes)) => Poll::Ready(self.deliver_read(bytes, now, socket, cx)),
             Poll::Ready(Err(error)) => Poll::Ready(Err(ConnectionError::Io(error))),
             Poll::Pending => {
-                // Sleep if a part of a frame or a chunk is missing. Busy-polling would read the rest in small pieces.
-                let missing = self.decoder.missing_bytes();
-                self.threshold.wait_for(missing.unwrap_or(1), socket, cx);
-                if missing.is_none() && self.busy_poll.continues(now) {
-                    cx.waker().wake_by_ref();
-                }
-                self.is_idle = self.has_nothing_left();
+                self.wait_for(self.decoder.missing_bytes(), now, socket, cx);
                 Poll::Pending
             }
         }
@@ -319,24 +304,54 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
         cx: &mut Context<'_>,
     ) -> Poll<Result<Delivered, ConnectionError>> {
         let Poll::Ready(progress) = read? else {
-            self.threshold.wait_for(missing, socket, cx);
-            if missing == 0 && self.busy_poll.continues(now) {
-                cx.waker().wake_by_ref();
-            }
+            self.wait_for((missing > 0).then_some(missing), now, socket, cx);
             return Poll::Pending;
         };
         let Progress { read, plain } = progress.ok_or_else(|| self.decoder.finish())?;
+        // Count the expansion too, so that a few packs cannot keep the task from yielding.
+        self.since_yield.bytes += plain.saturating_sub(read);
+        Poll::Ready(self.deliver_read(read, now, socket, cx))
+    }
+
+    /// Records a read of `bytes`, and delivers the messages that it has completed.
+    #[inline(always)]
+    fn deliver_read(
+        &mut self,
+        bytes: usize,
+        now: Instant,
+        socket: &BoxSocket,
+        cx: &mut Context<'_>,
+    ) -> Result<Delivered, ConnectionError> {
         self.context.emit(&Event::Read { peer: self.peer.id, kind: self.kind });
-        self.counters.read(read);
-        self.since_yield.bytes += read.max(plain);
+        self.counters.read(bytes);
+        self.since_yield.bytes += bytes;
         self.timeout.progress_at(now);
         self.busy_poll.received(now);
         self.threshold.received();
+        let result = self.deliver(cx);
         self.reads = self.reads.wrapping_add(1);
-        if self.reads.is_multiple_of(READS_PER_ACK_HINT) {
+        // Answers on a duplex connection need no delayed ACK setting, because the next append carries the TCP ACK.
+        if self.reads.is_multiple_of(READS_PER_ACK_HINT) && !self.is_answers {
             delay_acks(socket);
         }
-        Poll::Ready(self.deliver(cx))
+        result
+    }
+
+    /// Arranges the next wake-up after a read has found the socket empty.
+    #[inline(always)]
+    fn wait_for(
+        &mut self,
+        missing: Option<usize>,
+        now: Instant,
+        socket: &BoxSocket,
+        cx: &mut Context<'_>,
+    ) {
+        // Sleep if a part of a frame or a chunk is missing. Busy-polling would read the rest in small pieces.
+        self.threshold.wait_for(missing.unwrap_or(1), socket, cx);
+        if missing.is_none() && self.busy_poll.continues(now) {
+            cx.waker().wake_by_ref();
+        }
+        self.is_idle = self.has_nothing_left();
     }
 
     /// Passes received messages to the handler, up to [`MESSAGES_PER_POLL`].

@@ -18,6 +18,9 @@ use tokio::io::AsyncReadExt;
 const INPUT_BYTES: usize = 16 << 10;
 
 /// If at least this many bytes of a stored pack remain, they are read directly into the decoder's buffer.
+///
+/// A direct read saves a copy, but ends with its pack. 100 waiting packs of 1 KiB take 7 reads through `input`, and
+/// those of 4 KiB take 26. Those of 64 KiB take 101 instead of 400. The last test of this file counts them.
 const DIRECT_BYTES_MIN: usize = 4 << 10;
 
 /// The extra bytes that a direct read requests. They cover the HTTP framing and the prefix of the next pack.
@@ -134,6 +137,11 @@ impl Unpacking {
         usize::try_from(self.body.payload_left()).unwrap_or(usize::MAX)
     }
 
+    /// Whether only a new HTTP chunk can produce more bytes or an error.
+    pub(super) fn is_drained(&self) -> bool {
+        self.input.is_empty() && self.body.is_between_chunks() && self.unpacker.is_between_packs()
+    }
+
     /// Checks whether the stream may end here.
     fn finish(&self) -> Result<(), ConnectionError> {
         self.body.finish()?;
@@ -142,5 +150,43 @@ impl Unpacking {
         }
         let truncated = ConnectionError::InvalidCompression(PackError::Truncated);
         self.unpacker.is_between_packs().then_some(()).ok_or(truncated)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transport::compression::stored_prefix;
+    use std::task::Waker;
+
+    /// Reads `count` chunks with `pack` from a socket that has them all. Calls `on_progress` after each step.
+    async fn read(pack: &[u8], count: usize, room: usize, mut on_progress: impl FnMut(&Unpacking)) {
+        let chunk = [format!("{:x}\r\n", pack.len()).as_bytes(), pack, b"\r\n"].concat();
+        let body = std::io::Cursor::new(chunk.repeat(count));
+        let mut socket: BoxSocket = Box::new(tokio::io::join(body, tokio::io::sink()));
+        let mut unpacking = Unpacking::new(Body::chunked(), &[], &Pool::default()).await.unwrap();
+        let cx = &mut Context::from_waker(Waker::noop());
+        while let Poll::Ready(Ok(Some(_))) =
+            unpacking.poll_read(&mut socket, &mut BytesMut::with_capacity(room), room, cx)
+        {
+            on_progress(&unpacking);
+        }
+    }
+
+    #[tokio::test]
+    async fn is_not_drained_while_zstd_holds_bytes() {
+        let (three_zeros, mut drained) =
+            (b"\x01\0\0\0\x0a\x28\xb5\x2f\xfd\0\x40\x1a\0\0\0", vec![]);
+        read(three_zeros, 1, 2, |it| drained.push(it.is_drained())).await;
+        assert_eq!(drained, [false, true]);
+    }
+
+    #[tokio::test]
+    async fn short_stored_packs_share_a_read_and_long_ones_take_one() {
+        for (len, expected) in [(1 << 10, 7), (4 << 10, 26), (64 << 10, 101)] {
+            let (pack, mut reads) = ([&stored_prefix(len)[..], &vec![7; len]].concat(), 0);
+            read(&pack, 100, 256 << 10, |_| reads += 1).await;
+            assert_eq!(reads, expected, "packs of {len} bytes");
+        }
     }
 }
