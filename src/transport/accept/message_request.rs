@@ -8,8 +8,9 @@ use crate::codec::{CodecConfig, message};
 use crate::raftpb::RaftMessage;
 use crate::transport::ConnectionError;
 use crate::transport::context::{MEMORY_RETRY, chunked_bytes_max};
-use bytes::{BufMut, BytesMut};
+use bytes::{Buf, BufMut, BytesMut};
 use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 
 /// Up to this size, a chunked body does not count against the shared limit. Members send a `Content-Length`, but a proxy may remove it.
@@ -57,38 +58,23 @@ impl<M: RaftMessage> MessageReceiver<M> {
     ) -> Result<M, ConnectionError> {
         use crate::transport::PackError;
         use crate::transport::compression::{Unpacker, charge_state};
-        use bytes::Buf;
         // Wait for body data first, so that a request that sends only its head uses none of the memory budget.
         let mut packs = body.next().await?.unwrap_or_default();
         let _charge = charge_state(self.buffer.pool()).await?;
         let mut unpacker = Unpacker::default();
-        loop {
-            if let Some(frame) = self.decoder.decode(&mut self.buffer)? {
-                return Ok(frame.message);
-            }
-            let (needed, unparsed) = (self.decoder.needed(), self.buffer.unparsed().len());
-            match (self.buffer.space(needed, Instant::now().into_std())?, needed) {
-                (Space::Room(mut room), Need::Bytes(needed)) => {
-                    let missing = needed.saturating_sub(unparsed).clamp(1, room.remaining_mut());
-                    let mut rest = packs.chunk();
-                    let plain = unpacker
-                        .next(&mut rest, missing)
-                        .map_err(ConnectionError::InvalidCompression)?;
-                    room.put_slice(plain);
-                    if plain.is_empty() {
-                        let truncated = ConnectionError::InvalidCompression(PackError::Truncated);
-                        packs = body.next().await?.ok_or(truncated)?;
-                    } else {
-                        let taken = packs.len() - rest.len();
-                        packs.advance(taken);
-                        // Yield to other tasks, because a few bytes may expand to a long message without any socket read.
-                        tokio::task::yield_now().await;
-                    }
-                }
-                (Space::Wait { .. }, _) => sleep(MEMORY_RETRY).await,
-                _ => {}
-            }
+        let mut unpack = |packs: &mut &[u8], out: &mut BytesMut, bytes_max| {
+            let plain =
+                unpacker.next(packs, bytes_max).map_err(ConnectionError::InvalidCompression)?;
+            out.extend_from_slice(plain);
+            Ok(plain.len())
+        };
+        let truncated = || ConnectionError::InvalidCompression(PackError::Truncated);
+        let message =
+            self.decode(&mut packs, &mut body, &mut unpack).await?.ok_or_else(truncated)?;
+        if fill(&mut packs, &mut body, &mut unpack, &mut BytesMut::new(), 1).await? {
+            return Err(ConnectionError::UnexpectedBytes);
         }
+        unpacker.is_between_packs().then_some(message).ok_or_else(truncated)
     }
 
     /// Reads a length and a message: first from `piece`, and then from `body`. The bytes after them stay in
@@ -102,30 +88,72 @@ impl<M: RaftMessage> MessageReceiver<M> {
         piece: &mut BytesMut,
         body: &mut BodyReader<'_>,
     ) -> Result<M, ConnectionError> {
+        let mut copy = |bytes: &mut &[u8], out: &mut BytesMut, bytes_max: usize| {
+            let len = bytes.len().min(bytes_max);
+            out.put(bytes.take(len));
+            Ok(len)
+        };
+        let Some(message) = self.decode(piece, body, &mut copy).await? else {
+            self.decoder.finish(&self.buffer)?;
+            return Err(ConnectionError::Closed);
+        };
+        Ok(message)
+    }
+
+    /// Decodes one frame from the bytes that [`fill`] produces. Returns `None` if the body ends first.
+    async fn decode(
+        &mut self,
+        piece: &mut BytesMut,
+        body: &mut BodyReader<'_>,
+        convert: &mut Convert<'_>,
+    ) -> Result<Option<M>, ConnectionError> {
         loop {
             if let Some(frame) = self.decoder.decode(&mut self.buffer)? {
-                return Ok(frame.message);
+                return Ok(Some(frame.message));
             }
             let (needed, unparsed) = (self.decoder.needed(), self.buffer.unparsed().len());
-            match self.buffer.space(needed, Instant::now().into_std())? {
-                Space::Room(mut room) => {
-                    if piece.is_empty() {
-                        let Some(next) = body.next().await? else {
-                            self.decoder.finish(&self.buffer)?;
-                            return Err(ConnectionError::Closed);
-                        };
-                        *piece = next;
+            match (self.buffer.space(needed, Instant::now().into_std())?, needed) {
+                (Space::Room(room), Need::Bytes(needed)) => {
+                    let missing = needed.saturating_sub(unparsed).min(room.remaining_mut()).max(1);
+                    if !fill(piece, body, convert, room.into_inner(), missing).await? {
+                        return Ok(None);
                     }
-                    let missing = match needed {
-                        Need::Bytes(needed) => needed.saturating_sub(unparsed),
-                        Need::Memory(_) => 0,
-                    };
-                    room.put(piece.split_to(piece.len().min(room.remaining_mut()).min(missing)));
                 }
-                Space::Decode => {}
-                Space::Wait { .. } => sleep(MEMORY_RETRY).await,
+                (Space::Wait { .. }, _) => sleep(MEMORY_RETRY).await,
+                _ => {}
             }
         }
+    }
+}
+
+/// Takes bytes of a body, and appends at most the given number of a frame's bytes.
+///
+/// Returns how many it has appended. 0 means that it has used up its input.
+type Convert<'a> =
+    dyn FnMut(&mut &[u8], &mut BytesMut, usize) -> Result<usize, ConnectionError> + Send + 'a;
+
+/// Appends 1 to `bytes_max` bytes to `out`, from `piece` or else from `body`. Returns `false` at the end of the body.
+async fn fill(
+    piece: &mut BytesMut,
+    body: &mut BodyReader<'_>,
+    convert: &mut Convert<'_>,
+    out: &mut BytesMut,
+    bytes_max: usize,
+) -> Result<bool, ConnectionError> {
+    loop {
+        let mut rest = piece.chunk();
+        let appended = convert(&mut rest, out, bytes_max)?;
+        let taken = piece.len() - rest.len();
+        piece.advance(taken);
+        // Let other tasks run, because a few bytes may expand to a long message without any socket read.
+        if appended > taken {
+            yield_now().await;
+        }
+        if appended > 0 {
+            return Ok(true);
+        }
+        let Some(next) = body.next().await? else { return Ok(false) };
+        *piece = next;
     }
 }
 
@@ -155,4 +183,31 @@ async fn collect<'a>(
         frame.extend_from_slice(&piece);
     }
     Ok((length as u64, held))
+}
+
+#[cfg(all(test, feature = "compression"))]
+#[tokio::test]
+async fn a_compressed_body_must_end_with_its_message() {
+    use crate::transport::{BoxSocket, compression::stored_prefix};
+    let frame = b"\0\0\0\0\0\0\0\x02\x08\x02";
+    for (len, after, expected) in [
+        (10, &b""[..], "Ok"),
+        (11, b"\0", "UnexpectedBytes"),
+        (11, b"", "Truncated"),
+        (10, b"\x02\0\0\0\x01", "UnknownKind"),
+    ] {
+        let packs = [&stored_prefix(len)[..], frame, after].concat();
+        for (first, rest) in (0..=packs.len()).map(|cut| packs.split_at(cut)) {
+            let socket = tokio::io::join(std::io::Cursor::new(rest.to_vec()), tokio::io::sink());
+            let body = BodyReader {
+                socket: &mut (Box::new(socket) as BoxSocket),
+                unparsed: &mut first.into(),
+                body: &mut crate::http::Body::until_close(),
+                timeout: &mut super::body::BodyTimeout::new(std::time::Duration::from_secs(60)),
+            };
+            let mut receiver = MessageReceiver::new(CodecConfig::default(), Pool::default());
+            let received: Result<crate::raftpb::Message, _> = receiver.receive_packed(body).await;
+            assert!(format!("{received:?}").contains(expected), "{received:?}");
+        }
+    }
 }
