@@ -1,6 +1,6 @@
 //! Decides when to try compression and when to skip it.
 //!
-//! After an attempt that saves too little, the next bytes are sent uncompressed. This pause grows with each consecutive
+//! After an attempt that saves too little, the next bytes are sent uncompressed. This pause grows with each
 //! failure. So only 1 in 257 bytes of encrypted or already compressed data reaches the compressor.
 
 /// An attempt fails unless it saves more than `1 / SAVING_FRACTION` of its input.
@@ -9,16 +9,23 @@ const SAVING_FRACTION: usize = 8;
 /// The longest pause, as a multiple of the length of the failed attempt.
 const FACTOR_MAX: usize = 256;
 
-/// The maximum length of an attempt after a failure. This limits a pause to 4 MiB.
+/// The maximum length of an attempt after a failure.
 const RETRY_BYTES_MAX: usize = 16 << 10;
+
+/// The longest pause: 4 MiB.
+const PAUSE_BYTES_MAX: usize = RETRY_BYTES_MAX * FACTOR_MAX;
 
 /// The back-off state after the recent compression attempts.
 #[derive(Debug, Default)]
 pub(super) struct Backoff {
     /// How many more bytes to send uncompressed.
     pause_bytes: usize,
-    /// The length of the pause, as a multiple of the length of the last attempt. It is 0 after a success.
+    /// The length of the pause, as a multiple of the length of the last attempt. It is 0 while the data shrinks.
     factor: usize,
+    /// How many bytes the last failed attempt saved too few. Later attempts must make up for them to reset `factor`.
+    ///
+    /// Otherwise a few responses between encrypted proposals would end the back-off again and again.
+    shortfall_bytes: usize,
 }
 
 impl Backoff {
@@ -38,9 +45,17 @@ impl Backoff {
 
     /// Records that `plain` bytes were compressed to `packed` bytes. Returns whether that saved enough.
     pub(super) fn record(&mut self, plain: usize, packed: usize) -> bool {
-        let has_shrunk = packed < plain - plain / SAVING_FRACTION;
-        self.factor = if has_shrunk { 0 } else { (self.factor * 4).clamp(1, FACTOR_MAX) };
-        self.pause_bytes = plain * self.factor;
-        has_shrunk
+        let goal = plain - plain / SAVING_FRACTION;
+        if packed >= goal {
+            self.shortfall_bytes = packed - goal;
+            self.factor = (self.factor * 4).clamp(1, FACTOR_MAX);
+            self.pause_bytes = (plain * self.factor).min(PAUSE_BYTES_MAX);
+            return false;
+        }
+        self.shortfall_bytes = self.shortfall_bytes.saturating_sub(goal - packed);
+        if self.shortfall_bytes == 0 {
+            self.factor = 0;
+        }
+        true
     }
 }

@@ -9,7 +9,10 @@ use zstd_safe::{
     CCtx, CParameter, InBuffer, OutBuffer, ResetDirective, compress_bound, get_error_name,
 };
 
-/// Shorter input is never compressed. A heartbeat or a response has 40 to 60 bytes, and the packet headers alone have 66.
+/// Shorter input is never compressed. A heartbeat or a response has 40 to 60 bytes.
+///
+/// In etcd's captured heartbeats, a call of zstd saves 43 of 64 bytes, and 96 of 128. So only the second saves more
+/// than the 66 bytes of the packet's headers. The test `short_input_saves_little` measures that.
 const PLAIN_BYTES_MIN: usize = 128;
 
 /// The compressor of one connection. It allocates its window for the first pack.

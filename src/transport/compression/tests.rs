@@ -148,6 +148,39 @@ fn tries_less_than_a_hundredth_of_random_bytes_and_recovers() {
 }
 
 #[test]
+fn short_batches_that_shrink_do_not_end_the_pauses() {
+    let (mut packer, mut rng, mut tried) = (Packer::new(), fastrand::Rng::with_seed(1), 0);
+    for _ in 0..2000 {
+        tried += pack(&mut packer, &random(&mut rng, 4000)).1 + pack(&mut packer, &text(150)).1;
+    }
+    assert!(tried * 100 < 4000 * 2000, "{tried}");
+}
+
+/// Measures for `PLAIN_BYTES_MIN` and `REQUEST_BYTES_MIN`. Run it with `--nocapture` to see the figures.
+#[test]
+fn short_input_saves_little() {
+    let heartbeats = &include_bytes!("../../../testdata/captures/leader-message.bin")[..];
+    let json = &include_bytes!("../../../testdata/released/d55bb19/report.json")[..];
+    for (name, sample, has_own_frame, lens) in [
+        ("batch", heartbeats, false, [32, 64, 128, 256]),
+        ("request", json, true, [256, 1 << 10, 4 << 10, 12 << 10]),
+    ] {
+        let packed = lens.map(|len| {
+            let (mut packer, mut out) = (Packer::new(), WriteQueue::new());
+            for mut piece in sample.chunks_exact(len) {
+                if has_own_frame {
+                    packer.begin_frame().unwrap();
+                }
+                packer.pack(&mut piece, len, &mut out).unwrap();
+            }
+            out.len() / (sample.len() / len) - PREFIX_BYTES
+        });
+        eprintln!("a {name} of {lens:?} bytes shrinks to {packed:?}");
+        assert!(packed[0] * lens[2] > packed[2] * lens[0]);
+    }
+}
+
+#[test]
 fn a_snapshot_pauses_after_random_parts_and_recovers() {
     let (mut packer, mut rng) = (PartPacker::default(), fastrand::Rng::with_seed(1));
     assert!((0..12).all(|_| packer.pack(&random(&mut rng, PART_BYTES_MAX)).is_none()));
