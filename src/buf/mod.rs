@@ -24,7 +24,8 @@
 //! | the start of a frame, in `transport` | if an HTTP chunk ends inside it, as etcd's do | The chunk's framing divides it. The shorter side moves, so at most one byte for each received one. |
 //! | a posted message, and the body of a call | once; twice in a chunked body | They arrive in the buffer of their connection. Appends take that way only without a stream. |
 //! | a message whose group is not ready | while it waits | A few small ones would pin the whole budget. |
-//! | what is compressed, in `transport` | from 128 B on, unless recent data has not shrunk | zstd copies it into its window at both ends, and the receiver takes it from there in pieces of 32 KiB. Under 1 % of random bytes go this way. A stored pack is read in place from 4 KiB on. |
+//! | what is compressed, in `transport` | a batch from 128 B on, and a request from 4 KiB on, unless recent data has not shrunk | zstd copies it into its window at both ends, and the receiver takes it from there in pieces of 32 KiB. At these sizes, heartbeats save 96 B and JSON saves 3 KiB. Under 1 % of random bytes go this way. |
+//! | a received stored pack, in `transport` | what is read with its prefix, and a rest below 4 KiB | Only the prefix tells that a pack is stored. 100 waiting packs of 1 KiB take 7 reads instead of 100. |
 //! | a compressed part of a snapshot | once at each end | Each part is a frame of its own in a vector, because a new connection may repeat it. |
 //! | everything that is written | with `codec::framed`, or a socket without vectored writes | These take one contiguous buffer. |
 //!

@@ -302,6 +302,13 @@ impl WriteQueue {
         self.slices.push_front(Slice::Payload(bytes));
     }
 
+    /// Returns the unwritten bytes without a copy. None may be queued by reference.
+    #[cfg(feature = "compression")]
+    pub(crate) fn into_buffered(self) -> Bytes {
+        debug_assert!(self.slices.is_empty());
+        Bytes::from(self.buffer).slice(self.open + self.written..self.used)
+    }
+
     fn push(&mut self, slice: Slice, len: usize) {
         if self.open < self.used {
             self.slices.push_back(Slice::Buffered { start: self.open, end: self.used });

@@ -11,7 +11,10 @@ use bytes::{Buf, Bytes};
 use std::io;
 use tokio::task::yield_now;
 
-/// Shorter requests are not compressed. They would shrink little, because there are no earlier messages to refer to.
+/// Shorter requests are not compressed. Each compressed one costs the receiver a new zstd context.
+///
+/// Without earlier messages to refer to, 1 KiB of JSON saves 601 bytes, which is less than a packet. 4 KiB save 3149
+/// bytes, or two packets. The test `short_input_saves_little` measures that.
 const REQUEST_BYTES_MIN: usize = 4 << 10;
 
 /// Replaces `request` with a compressed one, unless the back-off of `packer` skips it.
@@ -49,6 +52,7 @@ pub(super) async fn pack_request(
     let (before, after) = head();
     let length = (packs.len() + request.len()).to_string();
     let head = with_compression([&before[..], length.as_bytes(), &after].concat(), true);
-    request.prepend(Bytes::from([&head[..], packs.chunk()].concat()));
+    request.prepend(packs.into_buffered());
+    request.prepend(Bytes::from(head));
     Ok(())
 }
