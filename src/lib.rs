@@ -95,6 +95,7 @@ mod id;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub mod raftpb;
 #[cfg(feature = "tls-no-provider")]
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub mod tls;
 #[cfg(feature = "net")]
 pub mod transport;

@@ -66,12 +66,12 @@ fn check_file(file: &[u8], purpose: Purpose) {
         lists.add(&der);
         chain.extend(parse(&der));
     }
-    let Some(root) = chain.last() else { return };
+    let (Some(own), Some(root)) = (chain.first(), chain.last()) else { return };
     let roots = Roots::new(&[Some(root.der.clone())]);
     let now = UnixTime::since_unix_epoch(Duration::from_secs(NOW_SECONDS));
     roots.faults(now, &lists, ALGORITHMS);
 
-    let (own, sent) = (&chain[0], chain.get(1..chain.len() - 1).unwrap_or(&[]));
+    let sent = chain.get(1..chain.len() - 1).unwrap_or(&[]);
     let check = Check { roots: &roots, revoked: &lists, algorithms: ALGORITHMS, purpose, now };
     let is_accepted = check.verify(own, sent).is_ok();
     let twice: Vec<_> = sent.iter().chain(sent).flat_map(|it| Parsed::new(&it.der)).collect();

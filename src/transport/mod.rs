@@ -131,6 +131,7 @@ mod first;
 mod group_router;
 mod histogram;
 mod http_handler;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 mod identity;
 #[cfg(feature = "serde")]
 mod json_stats;
@@ -144,21 +145,27 @@ mod pack_error;
 mod peer;
 mod peer_status;
 mod peers;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 mod probe;
 mod progress;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 mod proxy;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 mod receive;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 mod remotes;
 mod send;
 mod snapshot_body;
 mod snapshot_counters;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 mod snapshot_part;
 mod socket;
 mod stats;
 mod stream_codec;
 mod tasks;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 mod url;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 mod version;
 
 pub use accept::{HttpResponse, Listener, SnapshotReader};

@@ -97,6 +97,7 @@ fn base64(bytes: &[u8]) -> String {
     let mut text = String::new();
     for group in bytes.chunks(3) {
         let bits = (0..3).fold(0, |bits, at| bits << 8 | usize::from(*group.get(at).unwrap_or(&0)));
+        #[allow(clippy::indexing_slicing, reason = "six bits select one of 64 digits")]
         let digit = |at: usize| char::from(DIGITS[bits >> (18 - 6 * at) & 63]);
         text.extend((0..4).map(|at| if at <= group.len() { digit(at) } else { '=' }));
     }
