@@ -13,7 +13,7 @@ use tokio_rustls::rustls::{CertificateError, OtherError};
 
 /// How many issuers are tried for one handshake, as in Go.
 const ISSUERS_MAX: usize = 100;
-/// How many characters of a common name an error repeats.
+/// How many characters of a common name an error repeats. RFC 5280 allows no longer name.
 const NAME_CHARS_MAX: usize = 64;
 
 /// The entries of a CA file.

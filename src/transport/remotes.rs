@@ -21,7 +21,7 @@ use tokio::time::sleep;
 /// A learned remote is removed once it has accepted no message for this long.
 const UNUSED: Duration = Duration::from_secs(60);
 
-/// How many addresses a member may have.
+/// How many addresses a request may announce. A member has one for each network, and each may cost a dial.
 const URLS_MAX: usize = 16;
 
 /// Removes the learned remotes that are not used.

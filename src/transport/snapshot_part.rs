@@ -15,6 +15,9 @@ use std::fmt;
 pub(crate) const SNAPSHOT: &str = "X-Raftwire-Snapshot";
 
 /// The longest body of a part.
+///
+/// The receiver holds a whole part in memory until it has verified the checksum. At this size, the HTTP head and the
+/// response add less than 1 %. Released members refuse a longer part.
 pub(crate) const PART_BYTES_MAX: usize = 256 << 10;
 
 /// The status for a part whose checksum is wrong. The sender repeats the part.

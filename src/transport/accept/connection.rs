@@ -126,6 +126,8 @@ enum Requested {
 }
 
 /// How many bytes of responses may wait while requests are left to answer.
+///
+/// Pipelined requests then share a write, and a client that never reads holds little memory.
 const RESPONSES_BYTES_MAX: usize = 16 << 10;
 
 /// An accepted connection that has not opened a stream.
@@ -503,8 +505,9 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
     }
 }
 
-/// How long, and how many bytes, the server reads after it has refused a request.
+/// How long the server reads after a refusal. Closing with unread bytes would reset the connection, and lose the response.
 const LINGER: Duration = Duration::from_millis(500);
+/// How many bytes the server reads in that time. Go's server discards as many of an unread body.
 const LINGER_BYTES_MAX: usize = 256 << 10;
 
 async fn discard(socket: &mut BoxSocket) {

@@ -16,6 +16,8 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::task::Poll;
 
 /// How much of a handler's error the caller gets. It need not fit the limit for answers.
+///
+/// This is enough for an error with its causes, and keeps a peer from filling the caller's log.
 pub(super) const ERROR_BYTES_MAX: usize = 4 << 10;
 
 /// A call that has arrived. See [`Transport::answer_calls`](crate::transport::Transport::answer_calls).

@@ -12,6 +12,8 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 const UNIT_BYTES: usize = 1 << 10;
 
 /// A handler waits while so many bytes of its earlier answers are not written.
+///
+/// This bounds the memory for a caller that does not read. Four answers of the default limit fit.
 const BACKLOG_BYTES_MAX: usize = 64 << 20;
 
 /// An upper bound for the number of calls that fit into all windows.

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 /// How many interim responses are skipped, as in Go's client.
 const INTERIM_MAX: u32 = 5;
 
-/// How much of an error response's text is read.
+/// How much of an error response's text is read. etcd's errors have one line, but a proxy may send a whole page.
 const ERROR_TEXT_BYTES_MAX: usize = 1 << 10;
 
 /// The first byte that a TLS server sends to a client without TLS.

@@ -39,7 +39,7 @@ const STORED_BYTES_MAX: usize = 3 << 30;
 /// An upper bound for the memory of an unpacker, with its window and the buffer of its reader.
 pub(crate) const STATE_BYTES: usize = 1 << 20;
 
-/// The window has 256 KiB. A receiver refuses a larger one.
+/// The window has 256 KiB. A receiver refuses a larger one, which would not fit into [`STATE_BYTES`].
 const WINDOW_LOG: u32 = 18;
 
 /// The fastest level that still has entropy coding.

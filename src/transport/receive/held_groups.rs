@@ -18,8 +18,9 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 /// How many bytes one group may hold. Further messages of that group are dropped.
 ///
-/// A group also may not hold more than the stream has left of [`BYTES_MAX`].
+/// That is about four full appends. A group also may not hold more than the stream has left of [`BYTES_MAX`].
 const GROUP_BYTES_MAX: usize = 4 << 20;
+/// How many bytes all groups of a stream may hold. The peer chooses the number of groups, so their sum needs a limit.
 const BYTES_MAX: usize = 64 << 20;
 
 /// What a message costs besides its bytes, at most. It includes the entry of its group.
