@@ -6,6 +6,7 @@
 mod http;
 mod limits;
 mod member;
+mod recorded;
 mod storage;
 mod transport;
 mod vectors;
@@ -70,6 +71,8 @@ fn main() -> Result<()> {
     if std::env::args().any(|argument| argument == "kept") {
         return Ok(());
     }
+    recorded::captures(&seeds, &fuzz.join("../testdata/captures"))?;
+    recorded::released(&seeds, &fuzz.join("../testdata/released"))?;
     vectors::sessions(&seeds, &vectors)?;
     vectors::standalone(&seeds, &vectors)?;
     vectors::transcripts(&seeds, &vectors)?;
