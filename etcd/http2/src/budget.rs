@@ -16,6 +16,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The size of each part of the budget, at most and at least.
+///
+/// The upper bound keeps clients from taking all memory of a large host.
 const PART_BYTES_MAX: usize = 256 << 20;
 const PART_BYTES_MIN: usize = 32 << 20;
 

@@ -17,6 +17,8 @@ pub(crate) const NO_TABLE: &[u8] = &[0x20];
 const FIELD_BYTES: usize = 32;
 
 /// How many bytes the fields of a request may have. Each field counts as in the table.
+///
+/// Each open request may hold that much. The longest usual field is a JWT of a few KiB.
 pub(crate) const LIST_BYTES_MAX: usize = 64 << 10;
 
 /// The fields that both sides know from the start. The first has index 1.
