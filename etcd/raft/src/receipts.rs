@@ -37,7 +37,7 @@ pub enum Stance {
     /// The follower has not answered in this term. It gets no receipts.
     #[default]
     Unknown,
-    /// The follower does not support receipts, or has disabled them. The leader then sends no receipts to any member.
+    /// The follower does not support receipts, has disabled them, or lags. The leader then sends no receipts to any member.
     Refuses,
     /// The follower gets and sends receipts.
     Helps,

@@ -28,6 +28,8 @@ use std::time::Duration;
 const NEAR: Duration = Duration::from_micros(1500);
 /// A follower is far after this many answers, if none was fast.
 const SLOW_ANSWERS: u32 = 10;
+/// A voter lags if it lacks an entry that was committed this many microseconds ago.
+const LAG_US: u64 = 1_000_000;
 
 #[derive(Debug)]
 pub(super) struct Distance {
@@ -49,6 +51,9 @@ struct Follower {
     sent_us: Option<u64>,
     slow_answers: u32,
     is_near: bool,
+    /// An earlier commit index that the follower has to reach, and the leader's time at that index.
+    goal: u64,
+    goal_us: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -108,6 +113,15 @@ impl Distance {
         self.followers.push(follower);
         if follower.is_far(self.setting) { Stance::Waits } else { Stance::Helps }
     }
+
+    /// Records how far a follower's log has got. Returns whether the follower lags.
+    fn hear_progress(&mut self, id: MemberId, matched: u64, committed: u64) -> bool {
+        let Some(follower) = self.followers.iter_mut().find(|it| it.id == id) else { return false };
+        if matched >= follower.goal {
+            (follower.goal, follower.goal_us) = (committed, self.now_us);
+        }
+        self.now_us.saturating_sub(follower.goal_us) > LAG_US
+    }
 }
 
 impl<S: StateMachine> Member<S> {
@@ -126,7 +140,13 @@ impl<S: StateMachine> Member<S> {
             distance.heard = None;
         }
         if is_answer {
-            self.raft.set_stance(message.from, distance.hear_answer(message));
+            let stance = distance.hear_answer(message);
+            // If a proposer died, reads would wait until the voter that lags has caught up.
+            let voter = raft.members().iter().find(|it| it.id == message.from && !it.is_learner);
+            let lags = voter.is_some_and(|it| {
+                distance.hear_progress(it.id, it.matched, raft.log().committed())
+            });
+            self.raft.set_stance(message.from, if lags { Stance::Refuses } else { stance });
         } else if is_from_raftwire(message) {
             let Message { from, reject_hint, reject, .. } = *message;
             distance.heard = Some(Heard { leader: from, sent_us: reject_hint, is_far: reject });

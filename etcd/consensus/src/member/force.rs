@@ -23,11 +23,12 @@ const JOINT: NodeError = NodeError::Config("cannot force a new cluster after a j
 ///
 /// A leader also notes the entries that it [vouches](super::distance) for, because a follower may have acknowledged them.
 pub(super) fn take_noted_commit(wal: &Wal, stored: &mut StoredState) -> Result<(), NodeError> {
-    // An older copy of the log may lack the noted entry, or have one of an old leader in its place.
+    // The log may lack the noted entry, because it is an older copy, or because a later leader has replaced its end.
+    // An earlier entry of the same term still shows how far the log is the one that the note means.
     if let Some((index, term)) = wal.noted_commit()?
-        && stored.entries.iter().rev().any(|entry| (entry.index, entry.term) == (index, term))
+        && let Some(last) = stored.entries.iter().rfind(|it| it.term == term && it.index <= index)
     {
-        stored.hard_state.commit = stored.hard_state.commit.max(index);
+        stored.hard_state.commit = stored.hard_state.commit.max(last.index);
     }
     Ok(())
 }

@@ -17,6 +17,8 @@ const INDEX_DELAY: Duration = Duration::from_millis(50);
 const STEADY_DELAY: Duration = Duration::from_millis(300);
 /// Writes are steady after this many pauses between the two delays. Each shorter pause counts against that.
 const STEADY_PAUSES: u32 = 5;
+/// The witness gets a sync if this member has vouched for an entry, and has still not committed it after this time.
+const VOUCHED_DELAY: Duration = Duration::from_millis(200);
 
 /// All times count from the start of the member.
 #[derive(Debug, Default)]
@@ -35,6 +37,10 @@ struct LateIndex {
     noted: u64,
     /// When the log needs a sync, if raft's commit index is above `synced`.
     due: Option<Duration>,
+    /// The last note that has got a sync of its own.
+    synced_note: u64,
+    /// A noted entry that is not committed, and when the witness needs a sync because of it.
+    vouched: Option<(u64, Duration)>,
     /// When entries were last written.
     written_at: Duration,
     steady_pauses: u32,
@@ -70,9 +76,15 @@ impl LateWrites {
         self.index.is_steady() && committed > self.index.synced.max(self.index.noted)
     }
 
+    /// Returns whether the witness needs a sync, because only its note may keep an acknowledged write.
+    pub(super) fn is_note_sync_due(&self) -> bool {
+        self.index.vouched.is_some_and(|(_, due)| due <= self.now)
+    }
+
     /// Notes that the log gets a new entry at `index`. It may replace one that this member has vouched for.
     pub(super) fn replace_entry(&mut self, index: u64) {
         self.index.noted = self.index.noted.min(index - 1);
+        self.index.synced_note = self.index.synced_note.min(index - 1);
     }
 
     /// Notes a sync of the log. `has_entries` is false if only the commit index has caused it.
@@ -95,6 +107,10 @@ impl LateWrites {
         if committed > index.synced && index.due.is_none() {
             let delay = if index.is_steady() { STEADY_DELAY } else { INDEX_DELAY };
             index.due = Some(now.saturating_add(delay));
+        }
+        index.vouched.take_if(|(entry, _)| *entry <= committed);
+        if index.noted > committed.max(index.synced_note) && index.vouched.is_none() {
+            index.vouched = Some((index.noted, now.saturating_add(VOUCHED_DELAY)));
         }
         if std::mem::replace(&mut state.applied, applied) != applied {
             state.first_at.get_or_insert(now);
@@ -120,7 +136,8 @@ impl<S: StateMachine> Member<S> {
 
     /// Returns when [`set_time`](Self::set_time) is needed at the latest. An idle member returns `None`.
     pub(crate) fn next_late_write(&self) -> Option<Duration> {
-        [self.late_writes.index.due, self.late_writes.state.due].into_iter().flatten().min()
+        let LateWrites { index, state, .. } = &self.late_writes;
+        [index.due, index.vouched.map(|(_, due)| due), state.due].into_iter().flatten().min()
     }
 
     pub(super) fn tick_late_writes(&mut self) {
@@ -132,11 +149,16 @@ impl<S: StateMachine> Member<S> {
         }
     }
 
-    /// Notes the commit index in the log's witness, if that is due.
+    /// Notes the commit index in the log's witness, and syncs the witness, if these are due.
     pub(super) fn note_commit(&mut self) -> Result<(), NodeError> {
         let index = self.raft.log().committed();
         if self.late_writes.is_note_due(index) {
             self.note_in_witness(index)?;
+        }
+        if self.late_writes.is_note_sync_due() {
+            self.wal.sync_note()?;
+            let late = &mut self.late_writes.index;
+            (late.synced_note, late.vouched) = (late.noted, None);
         }
         Ok(())
     }

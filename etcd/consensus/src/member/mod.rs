@@ -212,6 +212,7 @@ impl<S: StateMachine> Member<S> {
             || raft.must_write()
             || self.late_writes.is_index_due()
             || self.late_writes.is_note_due(raft.log().committed())
+            || self.late_writes.is_note_sync_due()
             || self.can_apply_here()
             || self.logged_leader != self.standing()
             || self.reads.are_due(self)

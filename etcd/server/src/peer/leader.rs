@@ -128,11 +128,12 @@ impl LeaderClient {
     ) -> Option<T> {
         let is_replaced =
             |status: &Status| (status.leader, status.term) != (Some(leader.id), leader.term);
+        let node = &self.member.server.node;
         tokio::select! {
-            // The answer of a replaced leader may be wrong.
             biased;
-            () = self.member.server.node.wait_for(is_replaced) => None,
-            answer = self.member.in_time(answer) => answer.ok(),
+            () = node.wait_for(is_replaced) => None,
+            // The answer of a replaced leader may be wrong. Raft's thread may have noticed the change since the first branch.
+            answer = self.member.in_time(answer) => answer.ok().filter(|_| !node.with_status(is_replaced)),
         }
     }
 }

@@ -123,6 +123,17 @@ impl Wal {
         noted.map_err(|error| self.fail(error))
     }
 
+    /// Makes the last [`note_commit`](Self::note_commit) survive a loss of power.
+    ///
+    /// # Errors
+    ///
+    /// [`WalError::Failed`]. All later calls return the same error.
+    #[doc(hidden)]
+    pub fn sync_note(&mut self) -> Result<(), WalError> {
+        self.check()?;
+        self.sync_witness().map_err(|error| self.fail(error))
+    }
+
     /// Returns the index and the term from the last [`note_commit`](Self::note_commit), also that of an earlier process.
     ///
     /// # Errors

@@ -51,8 +51,8 @@ fn a_voter_or_a_learner_keeps_what_is_committed() {
 }
 
 #[test]
-fn a_noted_commit_index_counts_only_if_the_log_has_its_entry() {
-    for ((index, term), kept) in [((8, 2), 8), ((8, 3), 5), ((10, 2), 5), ((4, 2), 5)] {
+fn a_noted_commit_index_counts_as_far_as_the_log_has_entries_of_its_term() {
+    for ((index, term), kept) in [((8, 2), 8), ((8, 3), 5), ((10, 2), 9), ((4, 2), 5)] {
         let (home, mut member) = follower_after(append(2, (3, 1), 9, 5));
         member.wal.note_commit(index, term).unwrap();
         member.close().unwrap();

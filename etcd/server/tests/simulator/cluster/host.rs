@@ -115,9 +115,9 @@ impl Observer for Surroundings {
         let is_checked = match message.message_type {
             MessageType::VOTE | MessageType::VOTE_RESP => true,
             MessageType::APP_RESP => self.plan.has_small_values() && one_in(100),
-            // A receipt confirms entries too.
+            // A receipt confirms entries too. A script for early commits has few receipts, so all are checked.
             MessageType::HEARTBEAT_RESP if message.index > 0 => {
-                self.plan.has_small_values() && one_in(100)
+                self.plan.checks_all_receipts || self.plan.has_small_values() && one_in(100)
             }
             _ => false,
         };

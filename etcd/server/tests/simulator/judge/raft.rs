@@ -146,6 +146,14 @@ impl Log {
             "a crash could leave {state:?} and entries up to {last}, after {message:?}"
         );
         count_if(message.message_type == MessageType::APP_RESP, Seen::AppendOnDisk);
-        count_if(message.message_type == MessageType::HEARTBEAT_RESP, Seen::ReceiptOnDisk);
+        if message.message_type == MessageType::HEARTBEAT_RESP && state.term == message.term {
+            let term = self.entries.get(&message.index).map_or(message.term, |it| it.term);
+            ensure!(
+                Committed,
+                term == message.term,
+                "a later leader may replace the entry of term {term} in the receipt {message:?}"
+            );
+            count(Seen::ReceiptOnDisk);
+        }
     }
 }

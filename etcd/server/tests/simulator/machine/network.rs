@@ -64,6 +64,10 @@ pub(crate) struct Network {
     latency: Duration,
     /// How many unread bytes a connection holds in each direction.
     pub(super) window: usize,
+    /// The time that a byte takes on one link that all members share. Packets wait for that link in one queue.
+    pub(crate) byte_time: Duration,
+    /// When that queue will be empty.
+    busy_until: Duration,
     /// No packet gets from the first host to the second. Overlapping faults may list a pair twice.
     pub(crate) cuts: Vec<(u8, u8)>,
     /// The further delay of the packets that a host sends.
@@ -127,10 +131,23 @@ impl Network {
     pub(super) fn send(&mut self, id: u64, packet: Packet) {
         let delay = self.delays.get(&self.ends[&id].host).copied().unwrap_or_default();
         count_if(!delay.is_zero(), Hit::SlowLink);
-        let due = now() + self.latency / 2 + up_to(self.latency + delay);
+        let due = self.pass_link(id, &packet) + self.latency / 2 + up_to(self.latency + delay);
         self.end(id).outbox.push_back((due, packet));
         if self.end(id).outbox.len() == 1 {
             self.set_timer(due, id);
+        }
+    }
+
+    /// Returns when a packet has left the queue of the members' link. The packets of clients do not wait there.
+    fn pass_link(&mut self, id: u64, packet: &Packet) -> Duration {
+        let is_peer_port = |id: &u64| self.ends.get(id).is_some_and(|end| end.port == PEER_PORT);
+        match packet {
+            Packet::Data(bytes) if [id, id ^ 1].iter().any(is_peer_port) => {
+                let time = self.byte_time * u32::try_from(bytes.len()).unwrap();
+                self.busy_until = self.busy_until.max(now()) + time;
+                self.busy_until
+            }
+            _ => now(),
         }
     }
 

@@ -32,6 +32,7 @@ pub(crate) struct Plan {
     /// The member on this host stands in for etcd. It has etcd's heartbeats and timeouts, and renews leases as etcd does.
     pub(crate) etcd_host: Option<u8>,
     pub(crate) early_commit: EarlyCommit,
+    pub(crate) checks_all_receipts: bool,
     pub(crate) has_proxies: bool,
     pub(crate) checks_quorum: bool,
     pub(crate) has_users: bool,
@@ -157,6 +158,7 @@ impl Plan {
             has_random_timeouts: false,
             etcd_host: None,
             early_commit: EarlyCommit::Auto,
+            checks_all_receipts: false,
             has_proxies: false,
             checks_quorum: true,
             has_users: false,

@@ -1,17 +1,22 @@
 //! Early commits: the round trips that they save, and the guarantees for writes that the leader has not committed yet.
 
 use super::calls::*;
+use super::memory::flood;
+use super::quorum::{read_locally, start_learner};
 use super::{roles, run_seeds};
+use crate::clients::keys::plain_put;
+use crate::cluster::events::{ELECTED, installed_snapshots};
 use crate::cluster::{Client, Cluster, Host, within};
 use crate::machine::drive::Area;
-use crate::machine::ms;
 use crate::machine::scheduler::now;
+use crate::machine::{ms, network};
 use crate::plan::Plan;
 use crate::scenario::ending::start_alone;
 use crate::scenario::outages::{cut, hang, split};
 use crate::scenario::with_cluster;
 use raftwire_consensus::EarlyCommit;
 use raftwire_mvcc::messages::RangeRequest;
+use std::time::Duration;
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::sleep;
 
@@ -62,10 +67,45 @@ fn a_far_follower_saves_a_round_trip_unless_a_member_takes_no_part() {
     });
 }
 
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_snapshot_over_a_link_of_20_mbit_causes_no_election() {
+    // The members compress in the last of these seeds.
+    run_seeds(6, |_| {
+        let plan = Plan { latency: ms(20), value_bytes_max: 1 << 19, ..Plan::quiet(3) };
+        let plan = plan.with_flags("--snapshot-count=10 --snapshot-catchup-entries=5");
+        with_cluster(plan, async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let client = &mut Client::at(cluster, leader.number);
+            let held = followers[0].take_down();
+            for key in 0..40 {
+                let mut value = vec![0; cluster.plan.value_bytes_max];
+                fastrand::fill(&mut value);
+                must_succeed(client, "KV/Put", plain_put(format!("large/{key}"), value)).await;
+            }
+            let (term, begin) = (status(cluster, leader).await.raft_term, now());
+            network::with(|it| it.byte_time = Duration::from_nanos(400));
+            drop(held);
+            within(ms(30_000), "to install the snapshot", async {
+                while installed_snapshots(followers[0].number) == 0 {
+                    must_succeed(client, "KV/Put", plain_put("small", vec![1])).await;
+                }
+            })
+            .await;
+            assert!(now() - begin > ms(8000), "20 MiB cannot cross the link so fast");
+            assert_eq!(status(cluster, leader).await.raft_term, term);
+        });
+    });
+}
+
 fn plan(members: u8) -> Plan {
     // Without check-quorum, a leader that gets no answers does not step down.
-    let plan =
-        Plan { early_commit: EarlyCommit::Always, checks_quorum: false, ..Plan::quiet(members) };
+    let plan = Plan {
+        early_commit: EarlyCommit::Always,
+        checks_all_receipts: true,
+        checks_quorum: false,
+        ..Plan::quiet(members)
+    };
     plan.with_flags("--strict-reconfig-check=false")
 }
 
@@ -119,7 +159,11 @@ fn a_forced_start_of_the_leader_keeps_a_write_that_only_a_follower_has_committed
     with_deaf_leader(put_key, async |cluster, leader, call, _stays_down| {
         within(ms(1), "to answer early", call).await.unwrap();
         let _held = roles(cluster).1.into_iter().map(Host::take_down).collect::<Vec<_>>();
-        leader.kill();
+        if fastrand::bool() {
+            leader.kill()
+        } else {
+            leader.lose_power()
+        }
         start_alone(cluster, leader, leader.drive.disk()).await;
         assert!(exists(&mut Client::at(cluster, leader.number), "early").await);
     });
@@ -159,10 +203,11 @@ fn a_follower_waits_for_the_disk_of_the_leader() {
             let (leader, followers) = roles(cluster);
             let client = &mut Client::at(cluster, followers[0].number);
             sleep(ms(2000)).await;
-            hang(leader, Area::Log, ms(500));
+            // A sync takes at least half of this time. Other writes stay fast, so only the sync can delay the receipt.
+            leader.drive.0.with(|it| it.sync_time = ms(60));
             let begin = now();
             put_key(client).await;
-            assert!(now() - begin >= ms(490), "the leader has vouched before its sync");
+            assert!(now() - begin >= ms(30), "the leader has vouched before its sync");
         });
     });
 }
@@ -184,6 +229,80 @@ fn a_leader_and_a_follower_of_five_answer_nothing() {
                 write(writer).await.unwrap_err();
             })
             .await;
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_learner_does_not_count_itself() {
+    run_seeds(4, |_| {
+        with_cluster(plan(3), async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let (learner, _) = start_learner(cluster).await;
+            let mut client = Client::at(cluster, followers[0].number);
+            sleep(ms(1000)).await;
+            let call = spawn_local(async move { put(&mut client, "key", 0).await });
+            cut(&[leader.number], &[1, 2, 3], async {
+                sleep(ms(300)).await;
+                assert_eq!(read_locally(cluster, learner).await.unwrap().count, 0);
+            })
+            .await;
+            call.await.unwrap().unwrap();
+        });
+    });
+}
+
+/// The check of all receipts fails this script if the new leader vouches for the old leader's entry.
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_new_leader_vouches_for_no_entry_of_an_older_term() {
+    run_seeds(4, |_| {
+        with_cluster(plan(5), async |cluster| {
+            let (old, _) = roles(cluster);
+            let client =
+                |host: &Host| Client { patience: ms(300), ..Client::at(cluster, host.number) };
+            cut(&[1, 2, 3, 4, 5], &[old.number], async {
+                put(&mut client(old), "old", 0).await.unwrap_err()
+            })
+            .await;
+            let _held = old.take_down();
+            within(ms(20_000), "to elect a leader", ELECTED.notified()).await;
+            let (leader, mut followers) = roles(cluster);
+            followers.retain(|it| it.number != old.number);
+            cut(&[followers[1].number, followers[2].number], &[leader.number], async {
+                sleep(ms(300)).await;
+                put(&mut client(followers[0]), "new", 0).await.unwrap_err();
+            })
+            .await;
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn reads_outlive_a_proposer_while_the_third_voter_takes_no_entries() {
+    run_seeds(1, |_| {
+        let large = Plan {
+            value_bytes_max: 1 << 20,
+            segment_bytes: 8 << 20,
+            memory_mib_max: 400,
+            catch_up_bytes: 2 << 20,
+            checks_all_receipts: false,
+            ..plan(3)
+        };
+        with_cluster(large, async |cluster| {
+            let (leader, followers) = roles(cluster);
+            // A member whose database hangs answers heartbeats, but drops appends once its log is large.
+            hang(followers[1], Area::State, ms(120_000));
+            flood(cluster, leader, 20, 4, true).await;
+            sleep(ms(2500)).await;
+            hang(followers[0], Area::Log, ms(1000));
+            let mut proposer =
+                Client { patience: ms(300), ..Client::at(cluster, followers[0].number) };
+            put(&mut proposer, "early", 0).await.unwrap_err();
+            let _held = followers[0].take_down();
+            assert!(!exists(&mut Client::at(cluster, leader.number), "early").await);
         });
     });
 }

@@ -44,7 +44,7 @@ fn run(
 /// Sends `rounds` batches of `at_once` large puts on one connection. All must succeed.
 ///
 /// If `is_stored` is false, each put is in a transaction branch that never runs. The raft log grows, but the database does not.
-async fn flood(
+pub(super) async fn flood(
     cluster: &'static Cluster,
     host: &Host,
     rounds: usize,

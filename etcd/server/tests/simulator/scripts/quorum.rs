@@ -18,7 +18,7 @@ use tonic::{Code, Status};
 const SEEDS: u64 = 4;
 
 /// Adds and starts a learner. The cluster refuses that until its members have been connected for 5 s.
-async fn start_learner(cluster: &'static Cluster) -> (&'static Host, MemberIdRequest) {
+pub(super) async fn start_learner(cluster: &'static Cluster) -> (&'static Host, MemberIdRequest) {
     let client = &mut Client::at(cluster, 1);
     let add = async || add_member(client, 4, true).await.ok();
     let id = retry_within(ms(10_000), "to add a learner", add).await;
@@ -28,7 +28,10 @@ async fn start_learner(cluster: &'static Cluster) -> (&'static Host, MemberIdReq
     (learner, id)
 }
 
-async fn read_locally(cluster: &'static Cluster, host: &Host) -> Result<RangeResponse, Status> {
+pub(super) async fn read_locally(
+    cluster: &'static Cluster,
+    host: &Host,
+) -> Result<RangeResponse, Status> {
     let range = RangeRequest { key: "key".into(), serializable: true, ..Default::default() };
     Client::at(cluster, host.number).call("KV/Range", &range).await
 }
