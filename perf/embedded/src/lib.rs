@@ -36,6 +36,8 @@ pub struct Built {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Network {
     Raftwire,
+    /// raftwire with pipelined notices. Only for openraft 0.9.
+    Pipelined,
     Tonic,
     /// Only for openraft.
     Json,

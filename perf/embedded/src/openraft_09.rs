@@ -61,9 +61,11 @@ pub(super) async fn start(
     let kept = kept_entries(value_bytes);
     let (config, log) = (config(id, kept), MemoryLog::new());
     let machine = Machine(Default::default(), ledger);
-    if let Network::Raftwire = network {
+    if let Network::Raftwire | Network::Pipelined = network {
         let host = Host::start(host_settings(member_of(&id), url)?, listener)?;
-        let network = host.network_with(GroupId(0), Serde::STRICT);
+        let usual = host.network_with(GroupId(0), Serde::STRICT);
+        let network =
+            if network == Network::Pipelined { usual.with_pipelined_notices() } else { usual };
         let raft = Raft::new(id, config, network.clone(), log, machine).await?;
         network.serve(&raft);
         let forwarder = network.forwarder(&raft, Serde).with_timeout(ANSWER_TIME_MAX);

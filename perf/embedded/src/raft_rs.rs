@@ -126,7 +126,7 @@ pub(super) fn start(
     let (sender, mut transport) = (work.clone(), None);
     let (answers, unsent) = outgoing();
     match network {
-        Network::Raftwire => {
+        Network::Raftwire | Network::Pipelined => {
             let config = raftwire_raft_rs::config(MemberId(id), ClusterId(1));
             let started = transport.insert(Transport::new(config)?);
             let inbox = Inbox::new(move |input| drop(sender.send(Work::Input(input))));

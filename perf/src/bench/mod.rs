@@ -29,6 +29,7 @@ mod shape;
 mod stream;
 mod syscalls;
 mod trial;
+mod values;
 
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};

@@ -1,5 +1,6 @@
 //! Objects as Kubernetes stores them, and what a cluster must hold of each.
 
+use std::borrow::Cow;
 use std::cell::Cell;
 use std::ops::Range;
 
@@ -12,6 +13,7 @@ use raftwire_mvcc::messages::{
 };
 
 use super::error::Fault;
+use super::values::Values;
 use crate::grpc::{Channel, Method, frame};
 
 pub(crate) const OBJECT_BYTES: u32 = 4 << 10;
@@ -42,16 +44,17 @@ pub(crate) struct Objects {
     stored: Vec<Cell<Stored>>,
     /// The highest revision of all objects.
     revision: Cell<i64>,
-    /// What follows the stamp in each value.
+    /// What follows the stamp in each repeated value.
     filler: Vec<u8>,
+    values: Values,
 }
 
 impl Objects {
     /// Describes objects that are not stored yet.
-    pub(crate) fn new(count: usize, seed: u64) -> Self {
+    pub(crate) fn new(count: usize, values: Values, seed: u64) -> Self {
         let mut filler = vec![0; OBJECT_BYTES as usize - STAMP_BYTES];
         fastrand::Rng::with_seed(seed).fill(&mut filler);
-        Self { stored: vec![Cell::default(); count], revision: Cell::new(0), filler }
+        Self { stored: vec![Cell::default(); count], revision: Cell::new(0), filler, values }
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -121,7 +124,15 @@ impl Objects {
     }
 
     pub(crate) fn value(&self, number: usize, version: i64) -> Bytes {
-        [&stamp(number, version)[..], &self.filler].concat().into()
+        [&stamp(number, version)[..], &self.filler(number, version)].concat().into()
+    }
+
+    fn filler(&self, number: usize, version: i64) -> Cow<'_, [u8]> {
+        let mut filler = Cow::from(&self.filler);
+        if self.values != Values::Repeated {
+            self.values.vary(filler.to_mut(), number, version.unsigned_abs());
+        }
+        filler
     }
 
     fn record(&self, number: usize, header: Option<ResponseHeader>) -> Result<(), Fault> {
@@ -144,7 +155,8 @@ impl Objects {
         let number = digits.and_then(|digits| digits.parse().ok()).filter(|&number| {
             number < self.count()
                 && name == key(number)
-                && value.strip_prefix(&stamp(number, version)) == Some(&self.filler)
+                && value.strip_prefix(&stamp(number, version))
+                    == Some(&*self.filler(number, version))
         });
         let wrong =
             || Fault::Wrong(format!("nobody has put version {version} of {name:?} like this"));
@@ -183,7 +195,7 @@ pub(crate) mod tests {
 
     /// Returns objects that were each put once, at the revisions 2, 3, and so on.
     pub(crate) fn stored(count: usize) -> Objects {
-        let objects = Objects::new(count, 1);
+        let objects = Objects::new(count, Values::Repeated, 1);
         for (number, revision) in (0..count).zip(2..) {
             let header = ResponseHeader { revision, ..ResponseHeader::default() };
             objects.record(number, Some(header)).unwrap();

@@ -40,6 +40,8 @@ pub(crate) struct Member {
     pub(crate) addresses: Addresses,
     /// How this command reaches the member.
     pub(crate) target: Target,
+    /// Whether a member of raftwire starts with compression between peers.
+    pub(crate) compresses: bool,
     flags: Vec<String>,
     /// The working directory. It contains the data directory.
     folder: PathBuf,
@@ -103,6 +105,7 @@ impl Member {
             addresses,
             flags,
             target: addresses.clients.into(),
+            compresses: false,
             folder: folder.to_owned(),
             kind: Cell::new(Kind::Etcd),
             process: RefCell::new(None),
@@ -133,6 +136,7 @@ impl Member {
         let log = File::create(&path).map_err(|error| failed(&path, error))?;
         let mut command = process::command(&program.path);
         command.args(program.subcommand).args(&self.flags).arg("--log-level=error");
+        command.envs(self.compresses.then_some(("RAFTWIRE_PEER_COMPRESSION", "true")));
         let process = Process::start_member(command.current_dir(&self.folder), log);
         let process = process.map_err(|error| failed(&program.path, error))?;
         let id = process.id();

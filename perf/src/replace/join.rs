@@ -195,8 +195,12 @@ async fn join(
         is_learner: true,
     };
     let add = async || {
-        let added: MemberAddResponse =
-            leader.connect().await?.0.ask("Cluster/MemberAdd", &request).await?;
+        let channel = leader.connect().await?.0;
+        // etcd 3.4 and 3.5 may drop a change that closely follows another one. After a linearizable read they do not.
+        channel
+            .ask::<()>("KV/Range", &RangeRequest { key: "small".into(), ..Default::default() })
+            .await?;
+        let added: MemberAddResponse = channel.ask("Cluster/MemberAdd", &request).await?;
         Ok(added.member.ok_or("the answer has no member")?.id)
     };
     let id = patiently("etcd adds no member", add).await?;

@@ -280,6 +280,23 @@ fn a_put_at_a_far_follower_takes_less_than_two_round_trips() {
 }
 
 #[test]
+fn compression_shrinks_pods_and_no_random_values() {
+    for (values, operation, is_shrunk) in [
+        ("--values=pods", "--operation=kubernetes", true),
+        ("--values=random", "--operation=put", false),
+    ] {
+        let sizes = ["--clients=16", "--objects=16", "--value-bytes=4096", "--duration=200ms"];
+        let options = [values, operation, "--compression", "--round-trip=20ms"];
+        for row in far_rows(&measure_on_disk("client", &[sizes, options].concat())) {
+            // Each value reaches at least one follower during the trial.
+            let is_small = is_shrunk && row["contender"] == "raftwire, compressing";
+            assert_eq!(expect(row, "relayed_per_byte") < 1.0, is_small, "{row}");
+        }
+    }
+    assert!(stderr(&run(["bench", "client", "--compression"], b"")).contains("--values"));
+}
+
+#[test]
 fn commits_wait_for_the_round_trip_and_the_bandwidth() {
     let load = ["--proposers=1", "--value-bytes=25000", "--duration=100ms"];
     let report = measure_on_disk(
@@ -302,7 +319,7 @@ fn no_network_of_a_library_avoids_the_round_trip() {
     let report =
         measure("embed", &["--round-trip=20ms", "--proposers=1", "--groups=2", "--duration=60ms"]);
     let rows = far_rows(&report);
-    assert_eq!(rows.len(), 14, "all contenders except bare raft");
+    assert_eq!(rows.len(), 15, "all contenders except bare raft");
     for row in rows {
         assert!(expect(row, "round_trips") >= 1.0, "{row}");
         let followers = if row["operation"] == "send in groups" { 1.0 } else { 2.0 };
@@ -326,14 +343,14 @@ fn the_last_release_is_measured_and_is_no_rival() {
 
 #[test]
 fn shows_an_old_report_with_its_losses() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/reports/2026-12-25.json");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/report-4.json");
     let text = stdout(&run(["bench", "--from", path, "--verbose"], b""));
     assert!(text.contains("x the bytes allocated of etcd") && text.contains("by chance"), "{text}");
 }
 
 #[test]
 fn shows_the_tables_of_a_single_part_and_minds_no_closed_pipe() {
-    let from = ["bench", "--from", "reports/2026-12-30-embed.json"];
+    let from = ["bench", "--from", "tests/data/report-4-embed.json"];
     assert!(stdout(&run(from, b"")).contains("RATIOS"));
     let closed = std::io::pipe().unwrap().1;
     assert!(command().args(from).stdout(closed).status().unwrap().success());

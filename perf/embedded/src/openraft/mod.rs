@@ -44,7 +44,7 @@ pub(super) async fn start(
     let kept = kept_entries(value_bytes);
     let (config, log) = (config(id, kept), MemoryLog::new());
     let machine = Machine(Default::default(), ledger);
-    if let Network::Raftwire = network {
+    if let Network::Raftwire | Network::Pipelined = network {
         let host = Host::start(host_settings(member_id(id), url)?, listener)?;
         let network = host.network(GroupId(0));
         let raft = Raft::new(id, config, network.clone(), log, machine).await?;

@@ -81,7 +81,7 @@ impl RaftNetworkFactory<Types> for Factory {
             Network::Json => Some(Client::Json(json::Client::new(node.addr.clone()).into())),
             Network::BareSocket => Some(Client::BareSocket(node.addr.clone())),
             Network::PlainSocket => Some(Client::PlainSocket(node.addr.clone())),
-            Network::Raftwire | Network::None => LOCAL
+            Network::Raftwire | Network::Pipelined | Network::None => LOCAL
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
                 .get(&target)

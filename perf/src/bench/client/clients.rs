@@ -17,6 +17,7 @@ use super::streams::{Lease, Watchers};
 use crate::bench::error::Fault;
 use crate::bench::objects::Objects;
 use crate::bench::pace::{Pace, latencies, record};
+use crate::bench::values::Values;
 use crate::grpc::{Channel, Method, PREFIX_BYTES, Target, frame};
 
 const KEY_BYTES: usize = 8;
@@ -196,6 +197,7 @@ pub(super) struct Keys {
     range: Method,
     reads_percent: u8,
     value_bytes: usize,
+    values: Values,
     /// Encoded requests, in which the key and the count change.
     put_request: Bytes,
     range_request: Bytes,
@@ -220,6 +222,7 @@ impl Keys {
                 _ => 0,
             },
             value_bytes,
+            values: load.values,
             put_request: frame(&PutRequest { key: key.clone(), value, ..PutRequest::default() }),
             range_request: frame(&RangeRequest { key, ..RangeRequest::default() }),
             first: keys.start,
@@ -258,9 +261,14 @@ impl Keys {
     /// Returns the request that puts the next value of a key.
     fn next_put(&mut self, at: usize) -> Bytes {
         self.counts[at] += 1;
+        self.last_put(at)
+    }
+
+    fn last_put(&self, at: usize) -> Bytes {
         let mut request = with_key(&self.put_request, self.first + at);
         let value = request.len() - self.value_bytes;
         request[value..][..COUNT_BYTES].copy_from_slice(&self.counts[at].to_le_bytes());
+        self.values.vary(&mut request[value + COUNT_BYTES..], self.first + at, self.counts[at]);
         request.into()
     }
 
@@ -268,7 +276,9 @@ impl Keys {
         let request = with_key(&self.range_request, self.first + at);
         let answer = self.range.call(request.into()).await?;
         let value = value_of(answer);
-        let rest = &self.put_request[self.put_request.len() - self.value_bytes..][COUNT_BYTES..];
+        let varied = (self.values != Values::Repeated).then(|| self.last_put(at));
+        let put = varied.as_ref().unwrap_or(&self.put_request);
+        let rest = &put[put.len() - self.value_bytes..][COUNT_BYTES..];
         let is_right = value
             .as_ref()
             .is_some_and(|value| value.strip_prefix(&self.counts[at].to_le_bytes()) == Some(rest));

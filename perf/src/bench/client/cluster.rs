@@ -19,6 +19,7 @@ use crate::bench::error::{BenchError, Fault};
 use crate::bench::objects::Objects;
 use crate::bench::process::Contender;
 use crate::bench::relay::Relays;
+use crate::bench::report::row::COMPRESSING;
 use crate::bench::scratch::Scratch;
 use crate::grpc::{Channel, Target};
 use crate::member::Member;
@@ -91,7 +92,7 @@ impl Cluster {
                 .map_err(|source| BenchError::io("the relays", source))?,
             certificate: None,
             go_client: go_client.filter(|_| load.is_go).cloned(),
-            objects: Rc::new(Objects::new(load.objects as usize, seed)),
+            objects: Rc::new(Objects::new(load.objects as usize, load.values, seed)),
             // The revision of a store without changes.
             compared: 1,
             scratch: Scratch::inside(folder)?,
@@ -122,6 +123,7 @@ impl Cluster {
         )?;
         for member in &mut self.members {
             member.target.tls.clone_from(&tls);
+            member.compresses = self.name == COMPRESSING;
             member.start(&contender.as_member())?;
         }
         Ok(())

@@ -17,11 +17,12 @@ use tokio::runtime::Runtime;
 use super::error::BenchError;
 use super::process::Contender;
 use super::progress::Progress;
-use super::report::row::{Part, Row};
+use super::report::row::{COMPRESSING, Part, Row};
 use super::report::{PartRun, Report};
 use super::room::{self, Clusters};
 use super::trial::{Plan, Settings, run_trials};
 use super::{etcd, scratch, server};
+use crate::member::COMMAND;
 use cluster::Cluster;
 pub(crate) use options::Options;
 use options::{Depth, Load};
@@ -51,10 +52,14 @@ pub(super) fn measure(
     report.notes.extend(options.unused(&loads));
     let places = options.folders.places(options.member_count(), &mut report.notes)?;
     scratch::remove_on_signals()?;
-    let all = Programs {
+    let mut all = Programs {
         members: server::contenders(settings, &mut report.notes)?,
         go_client: etcd::contenders(settings, "client", &[], "", &mut report.notes).pop(),
     };
+    if options.compression {
+        let about = "like raftwire, with RAFTWIRE_PEER_COMPRESSION=true";
+        all.members.insert(1, Contender::built_in(COMPRESSING, about, COMMAND)?);
+    }
     if all.go_client.is_some() {
         loads = loads.iter().flat_map(|load| [Some(*load), load.in_go()]).flatten().collect();
     }

@@ -14,6 +14,7 @@ use crate::bench::report::row::{
 };
 use crate::bench::scratch::Folders;
 use crate::bench::shape::{USUAL_MEMBERS, USUAL_VALUE_BYTES, load_name, members};
+use crate::bench::values::Values;
 
 #[derive(Debug, Default, clap::Args)]
 #[command(next_help_heading = "Options of client")]
@@ -34,6 +35,14 @@ pub(crate) struct Options {
         value_parser = clap::value_parser!(u32).range(COUNT_BYTES as i64..=1 << 20)
     )]
     value_bytes: Option<u32>,
+
+    /// What the values contain. etcd's Go client runs only with repeated values
+    #[arg(long, value_name = "KIND", value_enum, default_value_t)]
+    values: Values,
+
+    /// Also measure members of raftwire that compress what they send each other
+    #[arg(long, requires = "values")]
+    pub(super) compression: bool,
 
     /// How many clients there are, a row each [default: 1,16,64,256 for put, 1,64 for range, 1000
     /// for watch, 4 for list, and 64 for others; with --full or --against also 2048 for put; with
@@ -169,6 +178,7 @@ pub(super) struct Load {
     pub(super) place: Place,
     pub(super) clients: u32,
     pub(super) value_bytes: u32,
+    pub(super) values: Values,
     pub(super) rate: Option<u64>,
     pub(super) has_users: bool,
     /// How many objects are stored before the clients begin.
@@ -191,6 +201,7 @@ impl Load {
             place: Place::Spread,
             clients,
             value_bytes,
+            values: Values::Repeated,
             rate: None,
             has_users: false,
             objects,
@@ -205,7 +216,8 @@ impl Load {
         if ![0, USUAL_OBJECTS].contains(&objects) {
             name += &format!(", {objects} objects");
         }
-        name + if self.has_tls() { ", TLS" } else { "" }
+        name + self.values.suffix()
+            + if self.has_tls() { ", TLS" } else { "" }
             + if self.has_users { " and users" } else { "" }
             + if self.is_go { GO_CLIENT } else { "" }
             + if self.storing_step() > 1 { ", scattered" } else { "" }
@@ -229,7 +241,7 @@ impl Load {
     pub(super) fn in_go(&self) -> Option<Self> {
         let is_large_put = self.operation == Operation::Put && self.value_bytes == LARGE[0].1;
         let is_wanted = self.operation.has_objects() || (is_large_put && !self.has_users);
-        is_wanted.then_some(Self { is_go: true, ..*self })
+        (is_wanted && self.values == Values::Repeated).then_some(Self { is_go: true, ..*self })
     }
 
     /// Returns the distance between the keys of two objects that are stored one after the other.
@@ -357,8 +369,13 @@ impl Options {
     fn loads_of(&self, operation: Operation, depth: Depth) -> Vec<Load> {
         let (members, distance) = (self.member_count(), self.distance);
         let load = |clients: u32| {
-            let usual =
-                Load { members, distance, rate: self.rate, ..Load::new(operation, clients) };
+            let usual = Load {
+                members,
+                distance,
+                values: self.values,
+                rate: self.rate,
+                ..Load::new(operation, clients)
+            };
             if operation.has_objects() {
                 return Load { objects: self.objects.unwrap_or(usual.objects), ..usual };
             }

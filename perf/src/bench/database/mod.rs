@@ -28,6 +28,7 @@ use super::scratch::{Scratch, remove_on_signals};
 use super::server;
 use super::shape::Shape;
 use super::trial::{Plan, Settings, run_trials};
+use super::values::Values;
 use crate::member::usage::anonymous_memory_bytes;
 use member::{Cache, Member};
 use options::Data;
@@ -128,7 +129,8 @@ fn measure_member(
         progress.show(format!("{operation} {}, {name}", data.name));
         Row::new(Part::Database, operation, &data.name, DISK, name)
     };
-    let member = Member::new(contender, folder, Objects::new(data.objects, plan.seed))?;
+    let member =
+        Member::new(contender, folder, Objects::new(data.objects, Values::Repeated, plan.seed))?;
     let measured = server::runtime()?.block_on(async {
         progress.show(format!("storing {}, {name}", data.name));
         let channel = member.fill().await?;

@@ -17,8 +17,8 @@ use super::process::{Consumed, Contender, Nothing, Process};
 use super::relay::{self, Relays, address_in};
 use super::report::row::{
     BARE_RAFT, BARE_SOCKET, CPU, CPU_ABOVE_RAFT, FOLLOWER_WRITES, IN_GROUPS, JSON_HTTP,
-    LEADER_WRITES, NO_GROUPS, ONE_GROUP, OPENRAFT, OPENRAFT_09, OURS, PLAIN_SOCKET, Part, RAFT_RS,
-    Row, SENT, SHARE_OF_TONIC, TONIC,
+    LEADER_WRITES, NO_GROUPS, ONE_GROUP, OPENRAFT, OPENRAFT_09, OURS, PIPELINED, PLAIN_SOCKET,
+    Part, RAFT_RS, Row, SENT, SHARE_OF_TONIC, TONIC,
 };
 use super::report::{About, PartRun, Report};
 use super::trial::{Plan, Settings, Trial, run_trials, summarize};
@@ -48,8 +48,9 @@ const FULL: (u32, Duration) = (5, Duration::from_secs(3));
 /// How many appends of the groups are on their way at a time.
 const GROUPS_WINDOW: usize = 256;
 
-const NETWORKS: [(&str, Network); 6] = [
+const NETWORKS: [(&str, Network); 7] = [
     (OURS, Network::Raftwire),
+    (PIPELINED, Network::Pipelined),
     (TONIC, Network::Tonic),
     (JSON_HTTP, Network::Json),
     (PLAIN_SOCKET, Network::PlainSocket),
@@ -69,13 +70,14 @@ pub(crate) fn measure(
     let start = |name, kind| Cluster::start(&contender, name, kind, distance);
     let openraft: &dyn Fn(Network) -> Kind = &|network| Kind::Openraft(network, options.bytes);
     let openraft_09: &dyn Fn(Network) -> Kind = &|it| Kind::Openraft09(it, options.bytes);
+    let pointless = if distance.is_loopback() { Network::Pipelined } else { Network::None };
     for (operation, kind, left_out) in [
-        (OPENRAFT, openraft, &[][..]),
+        (OPENRAFT, openraft, &[PIPELINED][..]),
         (OPENRAFT_09, openraft_09, &[TONIC, JSON_HTTP, BARE_SOCKET]),
-        (RAFT_RS, &Kind::RaftRs, &[JSON_HTTP]),
+        (RAFT_RS, &Kind::RaftRs, &[PIPELINED, JSON_HTTP]),
     ] {
         let networks = NETWORKS.iter().filter(|it| !left_out.contains(&it.0));
-        let networks = networks.filter(|it| it.1 != Network::None || distance.is_loopback());
+        let networks = networks.filter(|it| it.1 != pointless);
         let clusters = networks.map(|&(name, it)| start(name, kind(it)));
         let mut clusters = clusters.collect::<Result<Vec<_>, _>>()?;
         for &proposers in &options.proposers {

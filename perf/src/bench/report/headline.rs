@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn prefers_the_go_client_and_names_any_other() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/reports/2026-12-29.json");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/report-4-go-client.json");
         let mut report = Report::read(path.as_ref()).unwrap();
         let screen = |report: &Report| report.text(View::Answers, None);
         let text = screen(&report);

@@ -176,10 +176,8 @@ mod tests {
     #[test]
     fn the_committed_reports_are_judged_by_this_rule() {
         let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/reports")).unwrap();
-        // The first report has no losses. Tests need it as it is.
-        let is_judged = |path: &String| path.ends_with(".json") && !path.ends_with("12-25.json");
         let paths = files.map(|file| file.unwrap().path().display().to_string());
-        let paths: Vec<_> = paths.filter(is_judged).collect();
+        let paths: Vec<_> = paths.filter(|path| path.ends_with(".json")).collect();
         assert!(!paths.is_empty());
         for path in paths {
             let stored: Report = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();

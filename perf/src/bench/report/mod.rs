@@ -236,7 +236,7 @@ pub(crate) mod tests {
 
     /// Returns a published report with etcd. Its verdicts and losses are computed again.
     pub(crate) fn published() -> Report {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/reports/2026-12-25.json");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/report-4.json");
         let mut report = Report { notes: Vec::new(), ..Report::read(path.as_ref()).unwrap() };
         report.conclude();
         report

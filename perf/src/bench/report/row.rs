@@ -31,6 +31,10 @@ pub(crate) const FROM_ETCD: &str = "raftwire, from etcd";
 /// raftwire with the same messages in one group, and without groups.
 pub(crate) const ONE_GROUP: &str = "raftwire, 1 group";
 pub(crate) const NO_GROUPS: &str = "raftwire, no groups";
+/// raftwire with compression between its members.
+pub(crate) const COMPRESSING: &str = "raftwire, compressing";
+/// The adapter for openraft 0.9 with `with_pipelined_notices`.
+pub(crate) const PIPELINED: &str = "raftwire, pipelined";
 /// raftwire while it records the phases of commits.
 pub(crate) const TRACED: &str = "raftwire, traced";
 
