@@ -72,6 +72,7 @@ fn main() -> Result<()> {
         return Ok(());
     }
     recorded::captures(&seeds, &fuzz.join("../testdata/captures"))?;
+    recorded::inputs(&seeds, &fuzz.join("../testdata/inputs"))?;
     recorded::released(&seeds, &fuzz.join("../testdata/released"))?;
     vectors::sessions(&seeds, &vectors)?;
     vectors::standalone(&seeds, &vectors)?;

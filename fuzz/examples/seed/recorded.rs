@@ -1,6 +1,6 @@
-//! Seeds from the captures of etcd, and from the files and recordings of released members.
+//! Seeds from the captures and inputs of etcd, and from the files and recordings of released members.
 //!
-//! `testdata` has no input for `certificates`, `member_json` and `member_config`. `snapshot_parts` takes only choices.
+//! `snapshot_parts` has no such seed, because it takes only choices.
 
 use crate::{Result, Seeds};
 use bytes::{Buf, Bytes};
@@ -56,6 +56,15 @@ pub(crate) fn captures(seeds: &Seeds, captures: &Path) -> Result<()> {
     let settings_and_headers = b"\0\0\0\x04\0\0\0\0\0\0\0\x06\x01\x04\0\0\0\x01\x83\x86\x44\x02/a";
     let data = [&(put.len() as u32).to_be_bytes()[1..], &[0, 1, 0, 0, 0, 1], put].concat();
     seeds.write("http2_connection", NAME, &[&settings_and_headers[..], &data].concat())
+}
+
+/// Adds a certificate that etcd wrote, and a request and a configuration that it accepted.
+pub(crate) fn inputs(seeds: &Seeds, inputs: &Path) -> Result<()> {
+    let read = |name: &str| fs::read(inputs.join(name));
+    // The first byte selects the purpose of a server, or the method `Txn`.
+    seeds.write("certificates", NAME, &[vec![1], read("cert.pem")?].concat())?;
+    seeds.write("member_json", NAME, &[vec![4], read("txn.json")?].concat())?;
+    seeds.write("member_config", NAME, &read("config.yaml")?)
 }
 
 /// Adds the requests, the log, a snapshot, the database and a JSON response of released members.
