@@ -6,6 +6,12 @@
 //! X-Raftwire-Snapshot: ID OFFSET CHECKSUM      each in hexadecimal
 //! ```
 //!
+//! This is the header of the part `56789` of snapshot 42, after the bytes `1234`:
+//!
+//! ```text
+//! X-Raftwire-Snapshot: 2a 4 e3069283
+//! ```
+//!
 //! `send/snapshot/parts.rs` sends them, and `accept/snapshot_parts.rs` receives them.
 
 use crate::http::Headers;
@@ -76,9 +82,10 @@ impl fmt::Display for PartHead {
 
 #[test]
 fn writes_and_reads_the_layout_of_the_module_documentation() {
-    let head = PartHead { id: 7, offset: 0x4_0000, checksum: 0xe306_9283 };
-    assert_eq!(head.to_string(), "7 40000 e3069283");
+    let head = PartHead { id: 42, offset: 4, checksum: crc32c::crc32c(b"123456789") };
+    let example = format!("//! {SNAPSHOT}: {head}");
+    assert!(include_str!("snapshot_part.rs").lines().any(|line| line == example), "{example}");
     let mut headers = Headers::new();
-    headers.insert(SNAPSHOT, "7 40000 e3069283").unwrap();
+    headers.insert(SNAPSHOT, head.to_string()).unwrap();
     assert_eq!(PartHead::read(&headers), Some(head));
 }

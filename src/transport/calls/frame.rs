@@ -8,7 +8,15 @@
 //! 04 | id: 8                                                            the call is canceled
 //! ```
 //!
-//! A piece has [`PIECE_BYTES`], or the rest of its body.
+//! A piece has [`PIECE_BYTES`], or the rest of its body. In this example, call 6 is canceled. Call 7 sends `hi` to the
+//! handler `put` of group 9, which fails with `no`. Then the last byte of a body in lane 1 follows.
+//!
+//! ```hex
+//! 04 0000000000000006
+//! 01 0000000000000007 00000002 0000000000000009 03 707574 6869
+//! 02 0000000000000007 00000002 01 6e6f
+//! 03 01 ab
+//! ```
 //!
 //! `outbox.rs` cuts bodies into pieces, and `inbox.rs` decodes the frames.
 
@@ -87,32 +95,23 @@ impl Head {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// Returns the frame of call 7 with a body of 5 bytes, up to its piece.
-    fn hex(head: &Head) -> String {
-        let mut out = Vec::new();
-        head.write(7, 5, &mut out);
-        const_hex::encode(out)
-    }
+    use crate::transport::calls::outbox::Outbox;
+    use crate::transport::hex_example;
 
     #[test]
     fn writes_the_layout_of_the_module_documentation() {
         let request = Head::Request { group: GroupId(9), name: "put".into() };
-        let fields = "01 0000000000000007 00000005 0000000000000009 03 707574";
-        assert_eq!(hex(&request), fields.replace(' ', ""));
+        let (mut outbox, mut out) = (Outbox::default(), Vec::new());
+        outbox.push(7, request, "hi".into(), ());
+        outbox.push(7, Head::Answer(Status::Failed), "no".into(), ());
+        outbox.cancel(6);
+        outbox.encode(&mut out, drop);
 
-        let fields = "02 0000000000000007 00000005 01";
-        assert_eq!(hex(&Head::Answer(Status::Failed)), fields.replace(' ', ""));
-
-        // A cancellation comes first. The last byte of the body is a piece of lane 1.
-        let (mut outbox, mut out) =
-            (crate::transport::calls::outbox::Outbox::default(), Vec::new());
+        // The example omits the first frame of the long body.
+        let first_frame = out.len()..out.len() + 14 + PIECE_BYTES;
         outbox.push(8, Head::Answer(Status::Answered), vec![0xab; PIECE_BYTES + 1].into(), ());
-        outbox.cancel(7);
-        while outbox.len() > 0 {
-            outbox.encode(&mut out, drop);
-        }
-        let frames = const_hex::encode(out);
-        assert!(frames.starts_with("04000000000000000702") && frames.ends_with("0301ab"));
+        outbox.encode(&mut out, drop);
+        out.drain(first_frame);
+        assert_eq!(out, hex_example(include_str!("frame.rs")));
     }
 }

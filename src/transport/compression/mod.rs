@@ -9,6 +9,12 @@
 //!
 //! All compressed packs of a connection continue one frame of Zstandard, so a message can refer to earlier ones.
 //! Stored packs bypass that frame, so data that does not shrink is not copied into its window.
+//! These are four link heartbeats of `msgappv2`. The first is stored, and the others are compressed:
+//!
+//! ```hex
+//! 00 00000001 00
+//! 01 0000000a 28b52ffd0040 1a000000
+//! ```
 //!
 //! `send/packing.rs` and `receive/unpacking.rs` connect this to the streams.
 

@@ -77,7 +77,7 @@ fn unpacks_a_stream_however_it_is_cut() {
 
 #[test]
 fn unpacks_the_example_of_the_documentation() {
-    let packs = b"\0\0\0\0\x01\0\x01\0\0\0\x0a\x28\xb5\x2f\xfd\0\x40\x1a\0\0\0";
+    let packs = crate::transport::hex_example(include_str!("mod.rs"));
     assert_eq!(unpack(&mut Unpacker::default(), [&packs[..]], 99), Ok(vec![0; 4]));
 }
 
@@ -156,27 +156,26 @@ fn short_batches_that_shrink_do_not_end_the_pauses() {
     assert!(tried * 100 < 4000 * 2000, "{tried}");
 }
 
-/// Measures for `PLAIN_BYTES_MIN` and `REQUEST_BYTES_MIN`. Run it with `--nocapture` to see the figures.
+/// Checks the savings that `PLAIN_BYTES_MIN` and `REQUEST_BYTES_MIN` cite, within 10 %.
 #[test]
 fn short_input_saves_little() {
     let heartbeats = &include_bytes!("../../../testdata/captures/leader-message.bin")[..];
     let json = &include_bytes!("../../../testdata/released/d55bb19/report.json")[..];
-    for (name, sample, has_own_frame, lens) in [
-        ("batch", heartbeats, false, [32, 64, 128, 256]),
-        ("request", json, true, [256, 1 << 10, 4 << 10, 12 << 10]),
+    for (sample, has_own_frame, len, cited) in [
+        (heartbeats, false, 64, 43),
+        (heartbeats, false, 128, 96),
+        (json, true, 1 << 10, 601),
+        (json, true, 4 << 10, 3149),
     ] {
-        let packed = lens.map(|len| {
-            let (mut packer, mut out) = (Packer::new(), WriteQueue::new());
-            for mut piece in sample.chunks_exact(len) {
-                if has_own_frame {
-                    packer.begin_frame().unwrap();
-                }
-                packer.pack(&mut piece, len, &mut out).unwrap();
+        let (mut packer, mut out) = (Packer::new(), WriteQueue::new());
+        for mut piece in sample.chunks_exact(len) {
+            if has_own_frame {
+                packer.begin_frame().unwrap();
             }
-            out.len() / (sample.len() / len) - PREFIX_BYTES
-        });
-        eprintln!("a {name} of {lens:?} bytes shrinks to {packed:?}");
-        assert!(packed[0] * lens[2] > packed[2] * lens[0]);
+            packer.pack(&mut piece, len, &mut out).unwrap();
+        }
+        let saved = len + PREFIX_BYTES - out.len() / (sample.len() / len);
+        assert!(saved.abs_diff(cited) * 10 <= cited, "{len} bytes save {saved}, not {cited}");
     }
 }
 
