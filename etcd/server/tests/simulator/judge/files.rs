@@ -12,31 +12,31 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 /// The values by bucket and key.
-pub(crate) type Records = BTreeMap<(Bytes, Bytes), Bytes>;
+pub(crate) type Rows = BTreeMap<(Bytes, Bytes), Bytes>;
 
-/// Checks the structure and the checksums of a database, and returns its records.
-pub(crate) fn read(file: &[u8]) -> Records {
+/// Checks the structure and the checksums of a database, and returns its rows.
+pub(crate) fn read(file: &[u8]) -> Rows {
     try_read(file).unwrap_or_else(|error| Promise::Database.fail(&error.to_string()))
 }
 
-fn try_read(file: &[u8]) -> Result<Records, raftwire_bolt::Error> {
+fn try_read(file: &[u8]) -> Result<Rows, raftwire_bolt::Error> {
     let (disk, path) = (FaultDisk::new(0), Path::new("/db"));
     disk.put(path, file);
     let database = Database::with_file(disk.open_database(path).unwrap(), &Options::default())?;
     database.verify()?;
-    let (snapshot, mut records) = (database.snapshot(), Records::new());
+    let (snapshot, mut rows) = (database.snapshot(), Rows::new());
     snapshot.check()?;
     for name in snapshot.buckets()? {
         for pair in snapshot.bucket(&name)?.unwrap().range(..) {
             let (key, value) = pair?;
-            records.insert((name.clone(), key), value);
+            rows.insert((name.clone(), key), value);
         }
     }
-    Ok(records)
+    Ok(rows)
 }
 
 /// Returns the changes of keys that a database has, oldest first.
-pub(crate) fn changes(records: &Records) -> Vec<KeyValue> {
+pub(crate) fn changes(rows: &Rows) -> Vec<KeyValue> {
     let change = |((_, id), value): (&(Bytes, Bytes), &Bytes)| {
         let pair = KeyValue::decode(value.clone()).unwrap();
         if pair.version > 0 {
@@ -45,12 +45,12 @@ pub(crate) fn changes(records: &Records) -> Vec<KeyValue> {
             deletion(pair.key, i64::from_be_bytes(id[..8].try_into().unwrap()))
         }
     };
-    records.iter().filter(|((bucket, _), _)| bucket == "key").map(change).collect()
+    rows.iter().filter(|((bucket, _), _)| bucket == "key").map(change).collect()
 }
 
-/// Checks that the records have the state of one revision, and all history that is not compacted. Returns that revision.
-pub(crate) fn compare(records: &Records, ledger: &mut Ledger) -> i64 {
-    let (changes, compacting) = (changes(records), ledger.compacting);
+/// Checks that the rows have the state of one revision, and all history that is not compacted. Returns that revision.
+pub(crate) fn compare(rows: &Rows, ledger: &mut Ledger) -> i64 {
+    let (changes, compacting) = (changes(rows), ledger.compacting);
     let last = changes.last().map_or(1, |it| it.mod_revision);
     ledger.check_at(last, move |history| {
         for revision in changes.chunk_by(|one, two| one.mod_revision == two.mod_revision) {

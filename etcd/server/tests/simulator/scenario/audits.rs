@@ -19,8 +19,8 @@ pub(super) async fn read_files(cluster: &Cluster) {
         if !is_harmed(host.number) && !cluster.is_ending.get() {
             let disk = host.drive.disk();
             host.check_log();
-            let records = files::read(&disk.contents(Path::new(DATABASE)).unwrap());
-            files::compare(&records, &mut cluster.ledger());
+            let rows = files::read(&disk.contents(Path::new(DATABASE)).unwrap());
+            files::compare(&rows, &mut cluster.ledger());
             count(Seen::AuditOfFiles);
         }
     }

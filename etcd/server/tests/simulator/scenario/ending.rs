@@ -6,7 +6,7 @@ use crate::clients::leases;
 use crate::clients::maintenance::{compact_at, disarm};
 use crate::cluster::events::PURGED;
 use crate::cluster::{Client, Cluster, DATABASE, Host, peer_url, retry, retry_within, within};
-use crate::judge::files::{self, Records};
+use crate::judge::files::{self, Rows};
 use crate::judge::history::brief;
 use crate::machine::ms;
 use crate::promise::{Promise, ensure};
@@ -53,10 +53,9 @@ pub(super) async fn run(cluster: &'static Cluster, clients: JoinSet<()>) {
     sleep(ms(100)).await;
     let survivor = cluster.any_host();
     let crashed = survivor.drive.disk().crashed_copy();
-    let (mut held, records) = stop_and_compare(cluster).await;
-    let last = files::compare(&records, &mut cluster.ledger());
-    let (seen, versions, keys) =
-        (cluster.ledger().seen, files::changes(&records).len(), pairs.len());
+    let (mut held, rows) = stop_and_compare(cluster).await;
+    let last = files::compare(&rows, &mut cluster.ledger());
+    let (seen, versions, keys) = (cluster.ledger().seen, files::changes(&rows).len(), pairs.len());
     ensure!(
         Durable,
         last == seen,
@@ -71,10 +70,10 @@ pub(super) async fn run(cluster: &'static Cluster, clients: JoinSet<()>) {
     start_alone(cluster, survivor, crashed).await;
 }
 
-/// Stops all members, and checks that their databases are equal. Returns guards that prevent a restart, and the records.
+/// Stops all members, and checks that their databases are equal. Returns guards that prevent a restart, and the rows.
 pub(crate) async fn stop_and_compare(
     cluster: &'static Cluster,
-) -> (BTreeMap<u8, impl Sized>, Records) {
+) -> (BTreeMap<u8, impl Sized>, Rows) {
     // Each member must finish its compaction within this time.
     sleep(ms(3000)).await;
     let hosts = cluster.hosts();
@@ -83,9 +82,9 @@ pub(crate) async fn stop_and_compare(
     stop_all(cluster).await;
     let first = check_files(cluster, hosts[0]);
     for host in &hosts[1..] {
-        let records = check_files(cluster, host);
-        for id in records.keys().chain(first.keys()) {
-            let (one, two) = (records.get(id), first.get(id));
+        let rows = check_files(cluster, host);
+        for id in rows.keys().chain(first.keys()) {
+            let (one, two) = (rows.get(id), first.get(id));
             ensure!(
                 SameData,
                 one == two,
@@ -133,8 +132,8 @@ async fn compact_all(cluster: &'static Cluster, host: &Host) -> Option<()> {
     compact_at(&mut client, last, true).await.ok()
 }
 
-/// Checks the directory of a stopped member. Returns the records that all members must share.
-fn check_files(cluster: &Cluster, host: &Host) -> Records {
+/// Checks the directory of a stopped member. Returns the rows that all members must share.
+fn check_files(cluster: &Cluster, host: &Host) -> Rows {
     let (paths, kept) = (host.drive.disk().files(), cluster.plan.kept_files);
     // As in etcd, the copies of torn segments stay until an operator removes them.
     let names: Vec<_> = paths
@@ -159,9 +158,8 @@ fn check_files(cluster: &Cluster, host: &Host) -> Records {
     host.lose_power();
     host.check_log();
     let disk = host.drive.disk();
-    let mut records = files::read(&disk.contents(Path::new(DATABASE)).unwrap());
+    let mut rows = files::read(&disk.contents(Path::new(DATABASE)).unwrap());
     // A member may have seen an election while the others stopped.
-    records
-        .retain(|(bucket, key), _| bucket != "meta" || key != "consistent_index" && key != "term");
-    records
+    rows.retain(|(bucket, key), _| bucket != "meta" || key != "consistent_index" && key != "term");
+    rows
 }
