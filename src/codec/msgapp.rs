@@ -45,6 +45,8 @@ use bytes::{Buf, BytesMut};
 
 /// Encodes the `msgapp` stream of one connection.
 ///
+/// # Order of calls
+///
 /// Call [`encode`](Self::encode) for any number of messages, and then write the [`WriteQueue`] to the socket.
 /// After an error, drop that message and go on.
 #[derive(Clone, Debug)]
@@ -133,8 +135,14 @@ impl Encoder {
 
 /// Decodes the `msgapp` stream of one connection.
 ///
-/// Pass [`needed`](Self::needed) to [`ReceiveBuffer::space`], read, and call [`decode`](Self::decode) until it returns `None`.
-/// Repeat that, and call [`finish`](Self::finish) at the end of the connection. After an error, close the connection.
+/// # Order of calls
+///
+/// 1. Create a decoder and a [`ReceiveBuffer`] for each connection.
+/// 2. Pass [`needed`](Self::needed) to [`ReceiveBuffer::space`], and do what it returns: read, wait or go on.
+/// 3. Call [`decode`](Self::decode) until it returns `None`. Then repeat step 2.
+/// 4. When the peer has closed the connection, call [`finish`](Self::finish).
+///
+/// After an error, close the connection.
 /// [`msgappv2::Decoder`] has the whole contract, and an example.
 pub struct Decoder<M: RaftMessage> {
     config: CodecConfig,

@@ -56,6 +56,8 @@ pub enum Step {
 
 /// The position of a reader in a body.
 ///
+/// # Order of calls
+///
 /// Get one from [`RequestHead::body`](super::RequestHead::body) or [`ResponseHead::body`](super::ResponseHead::body). Call
 /// [`step`](Self::step) until it returns [`Step::End`], and read more bytes after each `None`. If the connection ends first,
 /// call [`finish`](Self::finish). After an error, close the connection.

@@ -14,10 +14,16 @@ use bytes::{Buf, BytesMut};
 
 /// Decodes the messages of many groups from one connection.
 ///
-/// Pass [`needed`](Self::needed) to [`ReceiveBuffer::space`], read, and call [`decode`](Self::decode) until it returns `None`.
-/// Repeat that, and call [`finish`](Self::finish) at the end of the connection. After an error, close the connection.
+/// # Order of calls
+///
+/// 1. Create a decoder and a [`ReceiveBuffer`] for each connection.
+/// 2. Pass [`needed`](Self::needed) to [`ReceiveBuffer::space`], and do what it returns: read, wait or go on.
+/// 3. Call [`decode`](Self::decode) until it returns `None`. Then repeat step 2.
+///    After each frame, [`group`](Self::group) returns its group.
+/// 4. When the peer has closed the connection, call [`finish`](Self::finish).
+///
+/// After an error, close the connection.
 /// [`msgappv2::Decoder`] has the whole contract, and an example.
-/// After each frame, [`group`](Self::group) returns its group.
 pub struct Decoder<M: RaftMessage> {
     appends: msgappv2::Decoder<M>,
     messages: message::Decoder<M>,

@@ -12,6 +12,8 @@ use crate::raftpb::{MessageType, RaftMessage, VARINT_BYTES_MAX, put_varint};
 
 /// Encodes the messages of many groups. No frame depends on an earlier one.
 ///
+/// # Order of calls
+///
 /// Call [`encode`](Self::encode) for any number of messages, and then write the [`WriteQueue`] to the socket.
 /// After an error, drop that message and go on.
 #[derive(Clone, Debug)]

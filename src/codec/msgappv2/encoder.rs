@@ -13,6 +13,8 @@ use crate::raftpb::{
 
 /// Encodes the `msgappv2` stream of one connection.
 ///
+/// # Order of calls
+///
 /// Call [`encode`](Self::encode) for any number of messages, and then write the [`WriteQueue`] to the socket.
 /// Each frame depends on the earlier ones. So write all of them, in order, and create a new encoder for the next connection.
 /// After an error, drop that message and go on.

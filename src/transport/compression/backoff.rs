@@ -22,8 +22,9 @@ pub(super) struct Backoff {
     pause_bytes: usize,
     /// The length of the pause, as a multiple of the length of the last attempt. It is 0 while the data shrinks.
     factor: usize,
-    /// How many bytes the last failed attempt saved too few. Later attempts must make up for them to reset `factor`.
+    /// By how many bytes the last failed attempt missed the required saving.
     ///
+    /// Later attempts reset `factor` only once they have together exceeded the required saving by as many bytes.
     /// Otherwise a few responses between encrypted proposals would end the back-off again and again.
     shortfall_bytes: usize,
 }

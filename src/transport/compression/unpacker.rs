@@ -18,6 +18,8 @@ use zstd_safe::{DCtx, DParameter, InBuffer, OutBuffer, get_error_name};
 const PIECE_BYTES: usize = 32 << 10;
 
 /// The decompressor of one connection.
+///
+/// After each read, call [`next`](Self::next) until its result is empty. After an error, close the connection.
 pub struct Unpacker {
     pub(super) context: DCtx<'static>,
     state: State,

@@ -167,6 +167,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
 
     fn has_nothing_left(&self) -> bool {
         let is_drained = self.decoder.is_drained();
+        // The decoder behind `Unpacking` has an `until_close` body, and so is never drained.
         #[cfg(feature = "compression")]
         let is_drained = is_drained
             || (self.unpacking.as_deref().is_some_and(Unpacking::is_drained)
@@ -338,6 +339,8 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
     }
 
     /// Arranges the next wake-up after a read has found the socket empty.
+    ///
+    /// Also sets `is_idle` if the reader has nothing left.
     #[inline(always)]
     fn wait_for(
         &mut self,

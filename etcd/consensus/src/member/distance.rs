@@ -28,7 +28,10 @@ use std::time::Duration;
 const NEAR: Duration = Duration::from_micros(1500);
 /// A follower is far after this many answers, if none was fast.
 const SLOW_ANSWERS: u32 = 10;
-/// A voter lags if it lacks an entry that was committed this many microseconds ago.
+/// A voter lags while it has not reached a goal that is older than this.
+///
+/// The goal is the leader's commit index when the goal is set, so it was committed at least that long ago.
+/// A voter that reaches its goal gets a new one and does not lag, even if it still lacks other old entries.
 const LAG_US: u64 = 1_000_000;
 
 #[derive(Debug)]

@@ -6,6 +6,9 @@
 //!
 //! With a few steady writes in each second, that would double the syncs of the log. So the member then notes the index
 //! in the log's witness, which needs no sync, and waits longer for the next entries.
+//!
+//! A leader also notes the entries that it [vouches](super::distance) for. If one is not committed after [`VOUCHED_DELAY`],
+//! the member syncs the witness. A follower may have acknowledged that write, and a forced start needs the note to keep it.
 
 use super::{Member, NodeError};
 use crate::state_machine::{CommitWaits, StateMachine};

@@ -26,7 +26,7 @@ pub const WITNESS_NAME: &str = "0-raftwire-durable.tmp";
 /// The size of a note, which ends with its CRC.
 const WITNESS_BYTES: usize = 20;
 
-/// Where the note of a committed entry begins.
+/// Where the note of a committed or vouched entry begins.
 const COMMIT_OFFSET: u64 = WITNESS_BYTES as u64 + 8;
 
 /// A place in the log.
@@ -65,7 +65,7 @@ impl Witness {
         self.file.write_at(&encode(self.owner, (end.sequence, end.offset)), 0)
     }
 
-    /// Notes the index and the term of a committed entry.
+    /// Notes the index and the term of an entry that is committed or vouched for.
     pub(super) fn note_commit(&mut self, entry: (u64, u64)) -> Result<(), DiskError> {
         self.file.write_at(&encode(self.owner, entry), COMMIT_OFFSET)
     }
@@ -85,7 +85,9 @@ pub(super) fn read(
     Ok(read_note(disk, dir, metadata, 0)?.map(|(sequence, offset)| Place { sequence, offset }))
 }
 
-/// Returns the index and the term of a committed entry, if the witness names one.
+/// Returns the index and the term of the noted entry, if there is one.
+///
+/// The entry is committed, or only vouched for.
 pub(super) fn read_commit(
     disk: &dyn Disk,
     dir: &Path,
