@@ -84,11 +84,12 @@ impl Receipts {
 /// The leader's side.
 impl Raft {
     /// Sets the stance of a follower on the leader. The stance is reset when the term ends.
+    ///
+    /// Returns whether the stance has changed.
     #[doc(hidden)]
-    pub fn set_stance(&mut self, follower: MemberId, stance: Stance) {
-        if let Some(peer) = self.led_position(follower) {
-            self.membership.members_mut()[peer].stance = stance;
-        }
+    pub fn set_stance(&mut self, follower: MemberId, stance: Stance) -> bool {
+        let Some(peer) = self.led_position(follower) else { return false };
+        std::mem::replace(&mut self.membership.members_mut()[peer].stance, stance) != stance
     }
 
     /// Vouches, as the leader, for stored entries that a follower [waits](Stance::Waits) for.

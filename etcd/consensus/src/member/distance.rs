@@ -21,6 +21,7 @@ use raftwire::MemberId;
 use raftwire::raftpb::{Entry, Message, MessageType};
 use raftwire_raft::Stance;
 use std::time::Duration;
+use tracing::info;
 
 /// One round trip below this limit marks a follower as near.
 ///
@@ -149,7 +150,12 @@ impl<S: StateMachine> Member<S> {
             let lags = voter.is_some_and(|it| {
                 distance.hear_progress(it.id, it.matched, raft.log().committed())
             });
-            self.raft.set_stance(message.from, if lags { Stance::Refuses } else { stance });
+            let (peer, stance) = (message.from, if lags { Stance::Refuses } else { stance });
+            match (self.raft.set_stance(peer, stance), stance) {
+                (true, Stance::Waits) => info!(%peer, "a far follower may commit early"),
+                (true, Stance::Refuses) => info!(%peer, lags, "a member prevents early commits"),
+                _ => {}
+            }
         } else if is_from_raftwire(message) {
             let Message { from, reject_hint, reject, .. } = *message;
             distance.heard = Some(Heard { leader: from, sent_us: reject_hint, is_far: reject });

@@ -8,7 +8,10 @@ use raftwire_testkit::group::Group;
 /// Returns a group in which each follower is far from the leader.
 fn far(voters: u64, learners: u64) -> Group {
     let mut group = Group::new(voters, learners);
-    (2..=voters + learners).for_each(|id| group.members[0].set_stance(MemberId(id), Stance::Waits));
+    for id in 2..=voters + learners {
+        assert!(group.members[0].set_stance(MemberId(id), Stance::Waits));
+        assert!(!group.members[0].set_stance(MemberId(id), Stance::Waits));
+    }
     group
 }
 

@@ -108,6 +108,8 @@ fn run(config: &Config) -> Result<(), StartError> {
         "force-new-cluster" = config.founding.force_new_cluster,
         "v2-deprecation" = if config.service.enable_v2 { "not-yet" } else { "write-only" },
         "client-threads" = config.client_threads,
+        "early-commit" = ?config.early_commit,
+        "peer-compression" = config.service.upkeep.compresses(),
         "memory-limit" = config.host.memory_bytes,
         "settings" = config.origins(),
         "starting a member"

@@ -3,7 +3,7 @@
 use super::calls::*;
 use super::memory::flood;
 use super::quorum::{read_locally, start_learner};
-use super::{roles, run_seeds};
+use super::{await_words, roles, run_seeds};
 use crate::clients::keys::plain_put;
 use crate::cluster::events::{ELECTED, installed_snapshots};
 use crate::cluster::{Client, Cluster, Host, within};
@@ -296,7 +296,7 @@ fn reads_outlive_a_proposer_while_the_third_voter_takes_no_entries() {
             // A member whose database hangs answers heartbeats, but drops appends once its log is large.
             hang(followers[1], Area::State, ms(120_000));
             flood(cluster, leader, 20, 4, true).await;
-            sleep(ms(2500)).await;
+            await_words(leader.number, "a member prevents early commits").await;
             hang(followers[0], Area::Log, ms(1000));
             let mut proposer =
                 Client { patience: ms(300), ..Client::at(cluster, followers[0].number) };
