@@ -36,6 +36,7 @@ impl Store {
             let (state, mut clock) = (self.shared.read(), self.shared.clock());
             let Ok(clock) = in_term(&mut clock, Some(term)) else { return };
             let now = now();
+            clock.overlap_until = now.saturating_add(extension);
             for &(time, id) in step {
                 if let Some(lease) = state.leases.get(id).filter(|_| clock.time(id).is_none()) {
                     clock.add(id, lease, now.saturating_add(time));
@@ -167,6 +168,18 @@ mod tests {
         store.revoke_lease(7).unwrap();
         store.grant_lease(7, 3, 3 * SECOND).unwrap();
         assert!(!store.is_lease_reported(7));
+    }
+
+    #[test]
+    fn a_renewal_keeps_the_time_that_an_election_has_added() {
+        let store = empty_store();
+        store.grant_lease(7, 3, Duration::ZERO).unwrap();
+        store.start_leases_in(5, Duration::ZERO, 2 * SECOND);
+        store.grant_lease(8, 3, Duration::ZERO).unwrap();
+        for (id, now, end) in [(7, 1, 5), (8, 1, 4), (7, 3, 6)] {
+            store.renew_lease(id, now * SECOND).unwrap();
+            assert_eq!(store.lease_time_in(5, id, || Duration::ZERO).unwrap().1, end * SECOND);
+        }
     }
 
     #[test]

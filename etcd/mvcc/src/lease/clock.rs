@@ -20,6 +20,8 @@ pub(crate) struct LeaseClock {
     pub(crate) term: u64,
     /// Whether leases of earlier terms are still being added.
     pub(crate) is_starting: bool,
+    /// Until this time the previous leader may still renew the leases of earlier terms.
+    pub(crate) overlap_until: Duration,
     /// Until this time no other member can lead.
     confirmed_until: Duration,
     /// The time at which a quorum must be asked again.
@@ -79,7 +81,10 @@ impl LeaseClock {
         if expiry.at <= now || expiry.is_reported() {
             return Err(Error::LeaseExpired);
         }
-        let at = now.saturating_add(Duration::from_secs(expiry.ttl.unsigned_abs()));
+        let ttl = Duration::from_secs(expiry.ttl.unsigned_abs());
+        // Keep the time that covers a later renewal at the previous leader.
+        let kept = expiry.at.min(self.overlap_until.saturating_add(ttl));
+        let at = now.saturating_add(ttl).max(kept);
         self.queue.remove(&(expiry.queued_at, id));
         self.queue.insert((at, id));
         (expiry.at, expiry.queued_at) = (at, at);

@@ -58,6 +58,12 @@ async fn outlive_leader(cluster: &'static Cluster, election: Duration) {
             }
         };
         let take_over = async {
+            // A renewal at the new leader must not take away the time that covers later renewals at the old one.
+            if fastrand::bool() {
+                until(10 * election, "for a new leader", async || roles(cluster).0.number != 1)
+                    .await;
+                let _ = renew(other, 1, ttl).await;
+            }
             while !other.read("lock", "").await.is_ok_and(|it| it.count == 0) {
                 sleep(ms(20)).await;
             }
