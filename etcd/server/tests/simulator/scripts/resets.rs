@@ -69,7 +69,7 @@ async fn outlive_leader(cluster: &'static Cluster, election: Duration) {
             }
             cluster.ledger().leases.saw_end(1, now());
         };
-        let work = async { tokio::join!(own, take_over) };
+        let work = Box::pin(async { tokio::join!(own, take_over) });
         match fastrand::u8(..3) {
             0 => split(&[1], &others, work).await,
             _ => reject(1, &others, work).await,
