@@ -6,8 +6,8 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 if [ $# -eq 0 ]; then
     named=$(sed -nE 's|^- \[[^]]*\]\(\.\./(perf/reports/[^)]*json)\):.*|\1|p' docs/results.md)
-    grep -ve -embed <<<"$named" | xargs -r perf/reports/publish.sh
-    grep -e -embed <<<"$named" | xargs -r perf/reports/publish.sh
+    grep -vE -e '-(embed|distance|failover)' <<<"$named" | xargs -r perf/reports/publish.sh
+    for mark in embed distance failover; do sed -n "/-$mark/p" <<<"$named" | xargs -r perf/reports/publish.sh; done
     exit
 fi
 figures=$(mktemp)
@@ -18,10 +18,11 @@ for report; do
     "${raftwire[@]}" bench --from "$report" --json >"$figures"
     cat "$figures" >"$report"
 done
-mark=figures files=(README.md docs/results.md)
-[[ $1 != *-embed* ]] || mark=embed files=(docs/results.md)
-for file in "${files[@]}"; do
-    jq -r --arg file "$file" -f perf/reports/tables.jq "$@" >"$figures"
+mark=figures
+[[ ! ${1##*/} =~ -(embed|distance|failover) ]] || mark=${BASH_REMATCH[1]}
+files=$(grep -lxF "<!-- $mark -->" README.md docs/results.md) || { echo "publish.sh: no document has <!-- $mark -->" >&2 && exit 1; }
+for file in $files; do
+    jq -r --arg mark "$mark" --arg file "$file" -f perf/reports/tables.jq "$@" >"$figures"
     # Replaces what is between the marks.
     sed -i -e "/<!-- $mark -->/r $figures" -e "/<!-- $mark -->/,/<!-- \/$mark -->/{//!d}" "$file"
 done

@@ -1,4 +1,4 @@
-# The figures of a report as Markdown, for the file $file. publish.sh calls this.
+# The figures of a report as Markdown, for the place $mark in the file $file. publish.sh calls this.
 # The rows and goals of further reports are added to those of the first.
 
 def figure($digits):
@@ -149,9 +149,62 @@ def embed($reports):
         | [if .contender == "raftwire" then .input else .contender | ltrimstr("raftwire, ") end, (.metrics.cpu.value | figure(3))] | line),
     "", losses($reports);
 
+# The rows that are slower than the last release, by the rule of `--compare`.
+def last_release:
+    .rows as $rows
+    | [$rows[] | select(.contender == "last release") as $old
+        | $rows[] | select(.contender == "raftwire" and test_of == ($old | test_of))
+        | ("rate", "p50", "p99", "cpu", "first_read") as $metric | [.metrics[$metric], $old.metrics[$metric]] as [$now, $before]
+        | select($now and $before) | (if $now.better == "lower" then [$now, $before] else [$before, $now] end) as [$high, $low]
+        | {operation, input, medium, $metric, factor: ($high.value / $low.value), is_apart: ($high.min > $low.max or $low.min > $high.max)}]
+    | if length == 0 then error("the report lacks the last release: run bench with --last-release") else . end
+    | map(select(.is_apart and .factor > 1.1)) as $worse
+    | "The last release alternated with the other contenders. Both have \(length) rates, latencies (p50 and p99), CPU times and times of a restart.",
+    "In the median, this build takes \(map(.factor) | sort | .[length / 2 | floor] | figure(3)) of the release's time.",
+    "A figure differs if the change is above 10 % and the repetitions do not overlap. Then \(map(select(.is_apart and .factor < 1 / 1.1)) | length) are better, and \($worse | length) worse.",
+    (select($worse != []) | "", (["operation", "input", "figure", "worse by a factor of"] | header),
+        ($worse[] | [.operation, "\(.input), \(.medium)", (.metric | words), (.factor | figure(3))] | line));
+
+# A row for each load. $columns: [title, metric, contender]. `etcd` is the better of its versions.
+def side_by_side($columns):
+    . as $rows | "", (["operation", "input", $columns[][0]] | header),
+    (.[] | select(.contender == "raftwire") | [.operation, .input + (if .medium == "tmpfs" then ", tmpfs" else "" end), ($columns[] as [$_, $metric, $name]
+        | best($rows | map(select($name == "etcd" or .contender == $name)); $metric; $name) | figure(3))] | line);
+
+def columns($title; $metric; $names): [["\($title): raftwire", $metric, "raftwire"], ($names[] | [ltrimstr("raftwire, "), $metric, .])];
+
+def round_trips:
+    . as $rows | (["round trips at a follower", "raftwire", "etcd"] | header),
+    (.[] | select(.contender == "raftwire" and .medium == "disk" and (.input | test("^1 client, .*at a follower, 40ms round trip$")))
+        | [{put: "put", range: "linearizable read", "lease keep-alive": "renewal of a lease"}[.operation]
+            + (if .input | test("5 members") then ", five members" else ", three members" end),
+            (.metrics.round_trips.value, best($rows; "round_trips"; "etcd") | figure(3))] | line);
+
+def distance($reports):
+    "raftwire, compressing" as $zstd
+    | [$reports[] | select(all(.rows[]; .contender != $zstd)) | .rows[]] as $rows
+    | if $file == "README.md" then $rows | round_trips else
+    ($reports[] | source(.file)),
+    "", "### Round trips",
+    ($rows | map(select(.part != "embed" and .metrics.round_trips))
+        | side_by_side(columns("round trips"; "round_trips"; ["etcd"]) + columns("slowest µs"; "max"; ["etcd"]))),
+    "", "### The adapters at a distance",
+    ($rows | map(select(.part == "embed" and .operation != "send in groups")) | ["raftwire, pipelined", "plain socket", "JSON over HTTP"] as $names
+        | side_by_side(columns("round trips"; "round_trips"; $names) + columns("per second"; "rate"; $names))),
+    "", "### Compression",
+    ([$reports[].rows[] | select(.metrics.rate)] - $rows | [$zstd, "etcd"] as $names
+        | side_by_side(columns("per second"; "rate"; $names) + columns("bytes per byte"; "relayed_per_byte"; $names) + columns("CPU µs"; "cpu"; $names))),
+    "", "### Losses at a distance", "", losses($reports) end;
+
+def failover:
+    source(.file),
+    (.rows | side_by_side(columns("no write for ms"; "gap"; ["etcd"]) + columns("slowest ms"; "slowest"; ["etcd"]) + columns("failed"; "failed"; ["etcd"])));
+
 [. + {file: input_filename}, (inputs | .file = input_filename)] as $reports
-| if any($reports[].rows[]; .distance) then error("a report has a round trip or a bandwidth: these tables are for loopback")
-elif all(.rows[]; .part == "embed") then embed($reports)
+| if $mark == "distance" then distance($reports)
+elif any($reports[].rows[]; .distance) then error("a report with a round trip or a bandwidth needs -distance in its name")
+elif $mark == "failover" then $reports[0] | failover
+elif $mark == "embed" then embed($reports)
 else with_further_reports($reports)
 | if any(.rows[]; .contender | startswith("etcd")) | not then
     error("the report has no etcd: run bench with --against etcd")
@@ -198,6 +251,7 @@ else
     (select(any(.rows[]; .operation == "put when quiet")) | "",
         table("database"; ["put when quiet", "put during the first compaction", "put during a compaction", "put during a snapshot"];
             [["p99", "p99 µs", ["etcd"]], ["max", "max µs", ["etcd"]], ["upkeep", "upkeep ms", ["etcd"]]])),
+    "", "### Beside the last release", "", last_release,
     "", "### Where raftwire loses", "", losses($reports),
     "", "### Missed goals", "",
     "`raftwire bench` checks goals for speed and memory, and `--verbose` lists them all.",

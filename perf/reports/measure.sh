@@ -1,0 +1,43 @@
+#!/usr/bin/env bash
+# Measures the published reports with one build, and writes them to perf/reports/DATE*.json.
+#
+#     measure.sh RAFTWIRE LAST_RELEASE [NAME...]
+#
+# RAFTWIRE is the command `raftwire`. LAST_RELEASE is that command or the member of the last release.
+# Keep both in `target`, because the reports name them. A NAME, such as `main` or `failover`, selects one report.
+set -euo pipefail
+[[ $# -ge 2 && -x $1 && -x $2 ]] || { echo "usage: measure.sh RAFTWIRE LAST_RELEASE [NAME...]" >&2 && exit 2; }
+raftwire=$(realpath "$1") release=$(realpath "$2") today=$(date +%F)
+shift 2
+cd -P "$(dirname "$0")/../.."
+
+embed='embed --repetitions 7 --duration 600ms'
+declare -A options=(
+    [main]='--against etcd'
+    [restart]='database --against etcd --objects 500000 --cold'
+    [data]='database --data 1GB,10GB'
+    [embed]="$embed --proposers 1,32,256,4096"
+    [embed-4KiB]="$embed --proposers 64 --bytes 4096"
+    [embed-64KiB]="$embed --proposers 8 --bytes 65536"
+    [failover]='failover --against etcd --plot docs/failover.svg'
+    [distance-40ms-3]='client --against etcd --clients 1 --round-trip 40ms'
+    [distance-40ms-5]='client --against etcd --clients 1 --round-trip 40ms --members 5'
+    [distance-2ms]='client --against etcd --clients 1 --round-trip 2ms'
+    [distance-adapters-40ms]='embed --proposers 1,1000 --round-trip 40ms'
+    [distance-adapters-2ms]='embed --proposers 1 --round-trip 2ms'
+    [distance-pods]='client --against etcd --compression --values pods --operation kubernetes --clients 64 --objects 2000 --bandwidth 20Mbit --round-trip 2ms'
+    [distance-random]='client --compression --values random --operation put --clients 64 --value-bytes 4096 --repetitions 15 --duration 1s'
+)
+[ $# -gt 0 ] || set -- "${!options[@]}"
+for name; do
+    [ -n "${options[$name]:-}" ] || { echo "measure.sh: there is no report '$name'. Choose from: ${!options[*]}" >&2 && exit 2; }
+done
+for name; do
+    read -r -a arguments <<<"${options[$name]}"
+    file=perf/reports/$today-$name.json
+    [ "$name" != main ] || file=perf/reports/$today.json arguments+=(--last-release "$release")
+    echo "measuring $file"
+    report=$("$raftwire" bench "${arguments[@]}" --json)
+    # The paths in a published report are relative to the checkout.
+    printf '%s\n' "${report//"$PWD/"}" >"$file"
+done
