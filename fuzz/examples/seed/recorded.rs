@@ -135,7 +135,7 @@ fn with_small_pages(file: &[u8]) -> Result<Vec<u8>> {
     Ok(file)
 }
 
-/// Returns JSON in the format `Serde`. Its numbers and lengths must be below 128.
+/// Encodes a JSON value in the adapters' binary format `Serde`. Each number and length gets one byte, so it must be below 128.
 fn tagged(value: &Value) -> Vec<u8> {
     let text = |text: &str| [&[9, text.len() as u8], text.as_bytes()].concat();
     match value {

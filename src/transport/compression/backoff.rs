@@ -30,7 +30,7 @@ pub(super) struct Backoff {
 }
 
 impl Backoff {
-    /// Returns whether to send the next `len` bytes uncompressed. Subtracts them from the pause.
+    /// Returns whether to send the next `len` bytes uncompressed. Skipped bytes shorten the wait for the next attempt to compress.
     pub(super) fn skips(&mut self, len: usize) -> bool {
         // Compress a batch that is at least twice as long as the remaining pause, unless many attempts have failed.
         let pause_min = if self.factor == FACTOR_MAX { 0 } else { len / 2 };

@@ -29,7 +29,7 @@ use tracing::info;
 const NEAR: Duration = Duration::from_micros(1500);
 /// A follower is far after this many answers, if none was fast.
 const SLOW_ANSWERS: u32 = 10;
-/// A voter lags while it has not reached a goal that is older than this.
+/// The time that a voter has to store the log up to an index, its goal. After that time, the voter lags.
 ///
 /// The goal is the leader's commit index when the goal is set, so it was committed at least that long ago.
 /// A voter that reaches its goal gets a new one and does not lag, even if it still lacks other old entries.
@@ -162,7 +162,7 @@ impl<S: StateMachine> Member<S> {
         }
     }
 
-    /// Resets a follower's stance after a stream has ended. The follower may restart as etcd.
+    /// Forgets whether a follower supports early commits. Its stream has ended, and it may restart as etcd.
     pub(super) fn forget_distance(&mut self, peer: MemberId) {
         if let Some(position) = self.distance.followers.iter().position(|it| it.id == peer) {
             self.distance.followers.swap_remove(position);

@@ -24,7 +24,7 @@ const JOINT: NodeError = NodeError::Config("cannot force a new cluster after a j
 /// A leader also notes the entries that it [vouches](super::distance) for, because a follower may have acknowledged them.
 pub(super) fn take_noted_commit(wal: &Wal, stored: &mut StoredState) -> Result<(), NodeError> {
     // The log may lack the noted entry, because it is an older copy, or because a later leader has replaced its end.
-    // An earlier entry of the same term still shows how far the log is the one that the note means.
+    // Earlier entries of the noted term come from the same leader, so the note covers them too.
     if let Some((index, term)) = wal.noted_commit()?
         && let Some(last) = stored.entries.iter().rfind(|it| it.term == term && it.index <= index)
     {

@@ -7,8 +7,9 @@
 //! With a few steady writes in each second, that would double the syncs of the log. So the member then notes the index
 //! in the log's witness, which needs no sync, and waits longer for the next entries.
 //!
-//! A leader also notes the entries that it [vouches](super::distance) for. If one is not committed after [`VOUCHED_DELAY`],
-//! the member syncs the witness. A follower may have acknowledged that write, and a forced start needs the note to keep it.
+//! A leader also writes to the witness which entries a follower [may commit early](super::distance).
+//! If the leader has not committed one after [`VOUCHED_DELAY`], it syncs the witness.
+//! A follower may have acknowledged that write, and a forced start needs the note to keep it.
 
 use super::{Member, NodeError};
 use crate::state_machine::{CommitWaits, StateMachine};
@@ -40,7 +41,7 @@ struct LateIndex {
     noted: u64,
     /// When the log needs a sync, if raft's commit index is above `synced`.
     due: Option<Duration>,
-    /// The last note that has got a sync of its own.
+    /// The index that the witness named when this member last synced it.
     synced_note: u64,
     /// A noted entry that is not committed, and when the witness needs a sync because of it.
     vouched: Option<(u64, Duration)>,
@@ -79,7 +80,7 @@ impl LateWrites {
         self.index.is_steady() && committed > self.index.synced.max(self.index.noted)
     }
 
-    /// Returns whether the witness needs a sync, because only its note may keep an acknowledged write.
+    /// Returns whether the witness needs a sync. Without it, a forced start after a loss of power could drop a write.
     pub(super) fn is_note_sync_due(&self) -> bool {
         self.index.vouched.is_some_and(|(_, due)| due <= self.now)
     }

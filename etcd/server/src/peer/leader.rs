@@ -132,7 +132,7 @@ impl LeaderClient {
         tokio::select! {
             biased;
             () = node.wait_for(is_replaced) => None,
-            // The answer of a replaced leader may be wrong. Raft's thread may have noticed the change since the first branch.
+            // The answer of a replaced leader may be wrong. Check again, because another thread changes the status.
             answer = self.member.in_time(answer) => answer.ok().filter(|_| !node.with_status(is_replaced)),
         }
     }

@@ -32,7 +32,7 @@ static ZEROS: [u8; MIB] = [0; MIB];
 /// | `/first` | none. It begins before the other calls |
 /// | `/small`, `/large` | 16 KiB, 1 MiB |
 /// | `/list`, `/observe` | pieces of 1 MiB without end. The second is a subscription |
-/// | `/watch`, `/download` | a stream of the same pieces. The second is a download |
+/// | `/watch`, `/download` | an endless stream of 1 MiB pieces. The server treats `/download` as a download |
 /// | `/echo` | a stream of the requests |
 #[derive(Clone, Default)]
 pub(super) struct Server {
