@@ -198,7 +198,8 @@ def distance($reports):
 
 def failover:
     source(.file),
-    (.rows | side_by_side(columns("no write for ms"; "gap"; ["etcd"]) + columns("slowest ms"; "slowest"; ["etcd"]) + columns("failed"; "failed"; ["etcd"])));
+    (.rows | side_by_side(columns("no write for ms"; "gap"; ["etcd"]) + columns("slowest ms"; "slowest"; ["etcd"])
+        + columns("p50 at the end ms"; "last_p50"; ["etcd"]) + columns("failed"; "failed"; ["etcd"])));
 
 [. + {file: input_filename}, (inputs | .file = input_filename)] as $reports
 | if $mark == "distance" then distance($reports)

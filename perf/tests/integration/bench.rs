@@ -49,11 +49,12 @@ fn columns<'a, const N: usize>(report: &'a Value, keys: [&str; N]) -> Vec<[&'a s
 fn measures_and_plots_the_failure_of_a_leader() {
     let folder = tempfile::tempdir().unwrap();
     let plot = folder.path().join("plot.svg");
-    let options = ["--duration", "50ms", "--fault", "kill", "--fault", "hung-log"];
+    let options =
+        ["--duration", "50ms", "--fault", "kill", "--fault=hung-log", "--fault=slow-disk"];
     let report = measure("failover", &[&options[..], &["--plot", plot.to_str().unwrap()]].concat());
     // Not each machine lets strace trace a member.
     let has_strace = !list(&report, "notes")[0].to_string().contains("not measured");
-    let faults = &["killed", "log hangs"][..1 + usize::from(has_strace)];
+    let faults = &["killed", "log hangs", "slow disk"][..1 + 2 * usize::from(has_strace)];
     let rows = list(&report, "rows");
     assert_eq!(rows.iter().map(|row| text(row, "input")).collect::<Vec<_>>(), faults);
     for row in rows {

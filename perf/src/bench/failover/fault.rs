@@ -14,8 +14,9 @@ use crate::member::wait::PAUSE;
 
 /// raftwire syncs its log with `pwritev2` and `RWF_DSYNC`.
 const SYNCS: &str = "fsync,fdatasync,pwritev2";
-/// strace delays each sync by so many microseconds, which is longer than any measurement.
-const DELAY_US: u32 = 1_000_000_000;
+/// strace delays each sync by so many microseconds. A hang is longer than any measurement.
+const HANG_US: u32 = 1_000_000_000;
+const SLOW_US: u32 = 300_000;
 const ATTACH_TIME_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -28,6 +29,8 @@ pub(super) enum Fault {
     Pause,
     /// No sync returns. Needs strace, and the permission to trace
     HungLog,
+    /// Each sync takes 300 ms. Needs the same
+    SlowDisk,
 }
 
 impl fmt::Display for Fault {
@@ -37,20 +40,26 @@ impl fmt::Display for Fault {
             Self::Stop => "stopped",
             Self::Pause => "paused",
             Self::HungLog => "log hangs",
+            Self::SlowDisk => "slow disk",
         })
     }
 }
 
 impl Fault {
+    pub(super) const fn needs_strace(self) -> bool {
+        matches!(self, Self::HungLog | Self::SlowDisk)
+    }
+
     /// Causes the fault. If it returns a process, the fault lasts until that is dropped.
     pub(super) async fn cause(self, leader: &Member) -> Result<Option<Process>, String> {
         let signal = match self {
             Self::Kill => Signal::KILL,
             Self::Stop => Signal::TERM,
             Self::Pause => Signal::STOP,
-            Self::HungLog => {
-                let hung = leader.with_process(Process::id).map(hang_syncs);
-                return hung.ok_or("the leader has ended")?.await.map(Some);
+            Self::HungLog | Self::SlowDisk => {
+                let id = leader.with_process(Process::id).ok_or("the leader has ended")?;
+                let delay_us = if self == Self::HungLog { HANG_US } else { SLOW_US };
+                return delay_syncs(id, delay_us).await.map(Some);
             }
         };
         leader.with_process(|process| process.signal(signal));
@@ -62,14 +71,14 @@ impl Fault {
 pub(super) async fn check_strace() -> Result<(), String> {
     let sleeper = Process::start(process::command(Path::new("sleep")).arg("60"));
     let sleeper = sleeper.map_err(|error| format!("cannot run sleep: {error}"))?;
-    hang_syncs(sleeper.id()).await.map(drop)
+    delay_syncs(sleeper.id(), HANG_US).await.map(drop)
 }
 
 /// Lets strace hold each sync of a process. The file system stays as it is, so nothing can remain blocked.
-async fn hang_syncs(id: u32) -> Result<Process, String> {
+async fn delay_syncs(id: u32, delay_us: u32) -> Result<Process, String> {
     let mut command = process::command(Path::new("strace"));
     command.args(["-f", "-qq", "-o", "/dev/null", "-p", &id.to_string()]);
-    command.args([format!("-etrace={SYNCS}"), format!("-einject={SYNCS}:delay_enter={DELAY_US}")]);
+    command.args([format!("-etrace={SYNCS}"), format!("-einject={SYNCS}:delay_enter={delay_us}")]);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     let mut strace =
         Process::start(&mut command).map_err(|error| format!("cannot run strace: {error}"))?;

@@ -21,7 +21,7 @@ use super::error::BenchError;
 use super::medium::{DISK, folder_on_disk};
 use super::process::Contender;
 use super::progress::Progress;
-use super::report::row::{FAILED, FAILOVER, GAP, Part, Row, SLOWEST};
+use super::report::row::{FAILED, FAILOVER, GAP, LAST_P50, Part, Row, SLOWEST};
 use super::report::{PartRun, Report};
 use super::room::expect_room_for_data;
 use super::trial::{Settings, run_trials};
@@ -66,11 +66,11 @@ pub(super) fn measure(
     let is_chosen = |fault: &Fault| options.fault.is_empty() || options.fault.contains(fault);
     let mut faults: Vec<_> = Fault::value_variants().iter().copied().filter(is_chosen).collect();
     let runtime = server::runtime()?;
-    if faults.contains(&Fault::HungLog)
+    if faults.iter().any(|fault| fault.needs_strace())
         && let Err(why) = runtime.block_on(fault::check_strace())
     {
-        report.notes.push(format!("a log that hangs not measured: {why}"));
-        faults.retain(|fault| *fault != Fault::HungLog);
+        report.notes.push(format!("a slow disk and a log that hangs not measured: {why}"));
+        faults.retain(|fault| !fault.needs_strace());
     }
 
     let (progress, mut plotted) = (Progress::new(faults.len()), Vec::new());
@@ -104,6 +104,7 @@ fn row(fault: Fault, contender: &Contender, trials: &[Outage]) -> Row {
     row.samples = trials.iter().map(|trial| trial.puts.len() as u64).sum();
     row.set(&GAP, trials.iter().map(|trial| trial.gap().as_secs_f64() * 1e3));
     row.set(&SLOWEST, trials.iter().map(|trial| trial.slowest().as_secs_f64() * 1e3));
+    row.set(&LAST_P50, trials.iter().map(|trial| trial.last_median().as_secs_f64() * 1e3));
     // A median would hide a failure in one repetition.
     row.set(&FAILED, [trials.iter().map(Outage::failed).sum::<usize>() as f64]);
     row

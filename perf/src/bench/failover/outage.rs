@@ -71,8 +71,8 @@ impl Outage {
         let ((time, _lasting), ()) = while_alive(healthy, run).await?;
         let timeline = timeline.into_inner();
         let check = async {
-            // This also shows that the fault has had its effect.
-            leadership(healthy).await?;
+            // This also shows that the fault has had its effect. But a slow leader may stay.
+            leadership(if fault == Fault::SlowDisk { &members } else { healthy }).await?;
             for member in healthy {
                 check::writes(member, &timeline).await?;
             }
@@ -100,6 +100,15 @@ impl Outage {
         self.affected().map(|put| put.time.end - put.time.start).max().unwrap_or_default()
     }
 
+    /// Returns the median time of the puts that ended in the last second, or later.
+    pub(super) fn last_median(&self) -> Duration {
+        let last =
+            self.affected().filter(|put| put.time.end + Duration::from_secs(1) > self.time.end);
+        let mut times: Vec<_> = last.map(|put| put.time.end - put.time.start).collect();
+        times.sort_unstable();
+        times.get(times.len() / 2).copied().unwrap_or_default()
+    }
+
     pub(super) fn failed(&self) -> usize {
         self.affected().filter(|put| put.outcome.is_err()).count()
     }
@@ -118,6 +127,12 @@ pub(super) mod tests {
             outcome: if *is_ok { Ok(1) } else { Err("timeout".into()) },
         };
         Outage { time: ms(1000)..ms(9000), puts: puts.iter().map(put).collect() }
+    }
+
+    #[test]
+    fn only_the_last_second_counts_for_the_last_median() {
+        let puts = [1000..4000, 4000..7000, 8100..8101, 8200..8203, 8900..9500];
+        assert_eq!(outage(&puts.map(|time| (time, true))).last_median().as_millis(), 3);
     }
 
     #[test]

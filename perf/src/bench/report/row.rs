@@ -225,6 +225,8 @@ pub(crate) const UPKEEP: Measure = lower("upkeep", "ms");
 pub(crate) const GAP: Measure = lower("gap", "ms");
 /// The longest time until a put had its answer or had failed.
 pub(crate) const SLOWEST: Measure = lower("slowest", "ms");
+/// The median time of a put in the last second of an outage.
+pub(crate) const LAST_P50: Measure = lower("last_p50", "ms");
 /// The failed puts of all repetitions together.
 pub(crate) const FAILED: Measure = lower("failed", "count");
 
