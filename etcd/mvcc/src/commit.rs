@@ -51,6 +51,7 @@ impl Drop for Entry<'_> {
 pub struct Frozen {
     store: Store,
     loan: Arc<Loan>,
+    revision: i64,
 }
 
 impl Store {
@@ -157,7 +158,7 @@ impl Store {
         state.unsaved.frozen = Arc::downgrade(&loan);
         let unsaved = mem::take(&mut state.unsaved);
         state.saving.push(Arc::new(unsaved));
-        Frozen { store: self.clone(), loan }
+        Frozen { store: self.clone(), loan, revision: state.revision }
     }
 
     /// Lets the store give up frozen states before they make the file reach this size.
@@ -192,6 +193,13 @@ impl Store {
 }
 
 impl Frozen {
+    /// Returns the revision of this state.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn revision(&self) -> i64 {
+        self.revision
+    }
+
     /// Commits, and returns a snapshot of the file. It has exactly the changes before
     /// [`Store::freeze`].
     ///
@@ -283,6 +291,7 @@ mod tests {
             let mut file = File::create(dir.path().join(&name)).unwrap();
             io::copy(&mut frozen.snapshot().unwrap().reader(), &mut file).unwrap();
             let copy = open(&name);
+            assert_eq!(copy.revision(), frozen.revision());
             assert_eq!(copy.saved_index().unwrap(), (index, 1));
             assert_eq!(copy.running_hash(copy.revision()), store.running_hash(copy.revision()));
             assert_eq!(copy.range(&range("1", "9")).unwrap().count, index as i64);

@@ -115,6 +115,7 @@ errors! {
     LeaderFailed = Unavailable "etcdserver: request timed out, possibly due to previous leader failure";
     TransferTimeout = Unavailable "etcdserver: request timed out, leader transfer took too long";
     Damaged = Unavailable "etcdserver: the data of this member is damaged; use another member";
+    HungDisk = Unavailable "etcdserver: the disk of this member hangs; use another member";
     Stopped = Unavailable "etcdserver: server stopped";
     NotPrimary = Unavailable "etcdserver: not a primary lessor";
     LeaseExpired = Unavailable "etcdserver: lease expired and is being revoked";

@@ -10,6 +10,7 @@ use raftwire_storage::disk::{Disk, OsDisk};
 use std::fmt::Debug;
 use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use tokio::signal::unix::{SignalKind, signal};
@@ -19,6 +20,14 @@ pub trait World: Send + Sync + Debug {
     /// Returns the disk of the log and of the database.
     fn disk(&self) -> Arc<dyn Disk> {
         Arc::new(OsDisk::new())
+    }
+
+    /// Returns how many more bytes this user may write to the file system of a directory.
+    #[doc(hidden)]
+    fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
+        let system = rustix::fs::statvfs(dir)?;
+        let is_root = rustix::process::geteuid().is_root();
+        Ok(system.f_frsize.saturating_mul(if is_root { system.f_bfree } else { system.f_bavail }))
     }
 
     /// Returns a simulated dialer for connections to other members. `None` means real TCP and TLS.
@@ -75,6 +84,12 @@ pub enum Incident {
     FailedToJoin,
     /// It has ended without waiting any longer for its own thread.
     FailedToStop,
+    /// It begins to hand the leadership over, because its disk is sick.
+    SteppedAside,
+    /// It has stopped, and waits until its disk has room.
+    AwaitsRoom,
+    /// It has replaced its damaged database.
+    Mended,
 }
 
 /// A port of a simulated network.

@@ -12,9 +12,13 @@ use crate::row::{Row, deleted_pair, invalid_key};
 use crate::state::{OnMiss, Saved, State, without_page};
 use bytes::Bytes;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// How many changes are read at once.
 const CHANGES_MAX: usize = 1000;
+
+/// A watch is far behind if it lacks more revisions than this.
+const FAR_REVISIONS: i64 = 10_000;
 
 /// For how many watches the history is read at once.
 const WATCHES_MAX: usize = 500;
@@ -38,6 +42,12 @@ struct History {
 }
 
 impl WatchStream {
+    /// Returns true, once, after a full step through the history for a watch that is still far behind.
+    #[doc(hidden)]
+    pub fn take_long_step(&self) -> bool {
+        self.has_read_much.load(Relaxed) && self.has_read_much.swap(false, Relaxed)
+    }
+
     /// Reads some history for the watches that are behind. Returns whether there were any.
     pub(super) fn catch_up(&self, on_miss: OnMiss) -> Result<bool, Error> {
         let mut readers = self.queue.lock().readers();
@@ -73,6 +83,8 @@ impl WatchStream {
             let history = history.inspect_err(|_| self.queue.lock().next_reader = readers[0].id)?;
             collect(&mut readers, &history.changes)?;
             self.advance(&readers, history.next, None);
+            let is_far = saved.revision - history.next > FAR_REVISIONS;
+            self.has_read_much.store(is_far && history.changes.len() >= CHANGES_MAX, Relaxed);
         }
         let readers = readers.into_iter().filter(|reader| !reader.events.is_empty());
         let responses =

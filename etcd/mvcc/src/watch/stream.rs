@@ -28,13 +28,15 @@ use std::task::{Context, Poll, Waker};
 pub struct WatchStream {
     pub(super) store: Store,
     pub(super) queue: Arc<Queue>,
+    /// See [`take_long_step`](Self::take_long_step).
+    pub(super) has_read_much: std::sync::atomic::AtomicBool,
 }
 
 impl Store {
     /// Creates a stream of watches.
     #[must_use]
     pub fn watch_stream(&self) -> WatchStream {
-        WatchStream { store: self.clone(), queue: Arc::default() }
+        WatchStream { store: self.clone(), queue: Arc::default(), has_read_much: false.into() }
     }
 }
 

@@ -78,7 +78,7 @@ const fn is_in_log(error: &NodeError) -> bool {
 }
 
 /// Returns the kind of a fault of the data directory. `InvalidData` is lost or damaged data.
-fn cause(error: &NodeError) -> Option<ErrorKind> {
+pub(super) fn cause(error: &NodeError) -> Option<ErrorKind> {
     Some(match error {
         NodeError::OpenState(error) | NodeError::State(error) => error.kind(),
         NodeError::Wal(WalError::Disk(error) | WalError::Failed(error)) => error.kind(),

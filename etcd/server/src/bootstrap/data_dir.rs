@@ -36,6 +36,7 @@ pub(super) struct DataDir {
     dir: PathBuf,
     pub(super) wal: PathBuf,
     pub(super) snap: PathBuf,
+    pub(super) database: PathBuf,
     /// Whether the member starts with `--force-new-cluster`.
     is_forced: bool,
     founds_alone: bool,
@@ -87,7 +88,19 @@ impl DataDir {
         let (wal, snap) = (wal_dir(config), dir.join("member/snap"));
         let (is_forced, founds_alone) = (config.founding.force_new_cluster, config.founds_alone());
         let (is_alone, is_held, unapplied) = (None, false, Unapplied::default());
-        Self { disk, wal, snap, dir, is_forced, founds_alone, is_alone, is_held, unapplied }
+        let database = snap.join("db");
+        Self {
+            disk,
+            wal,
+            snap,
+            database,
+            dir,
+            is_forced,
+            founds_alone,
+            is_alone,
+            is_held,
+            unapplied,
+        }
     }
 
     /// Fails if the directory is in use, is damaged, or has something that the member cannot honour.
@@ -98,7 +111,7 @@ impl DataDir {
         let has_log = wal::exists(&*self.disk, &self.wal)
             .map_err(|error| self.check_log_folder().err().unwrap_or_else(|| error.into()))?;
         // After damage to the database, the log still says how many members there are.
-        let (database, damage) = match check_file(&*self.disk, &self.snap.join("db")) {
+        let (database, damage) = match check_file(&*self.disk, &self.database) {
             Err(error) if error.kind() == ErrorKind::InvalidData && has_log => (None, Some(error)),
             checked => (checked.map_err(NodeError::OpenState)?, None),
         };
@@ -117,8 +130,7 @@ impl DataDir {
             Some(loss) if !self.is_forced => return Err(loss.into()),
             loss => loss,
         };
-        let snapshot = log.snapshots.iter().rev().find_map(|record| self.read_snapshot(record));
-        let snapshot = snapshot.unwrap_or_default();
+        let snapshot = self.newest_snapshot(&log);
         let from = snapshot.metadata.index;
         self.is_alone = log.is_alone(&snapshot).or(self.is_alone);
         damage.map_or(Ok(()), |damage| Err(NodeError::OpenState(damage)))?;
@@ -141,7 +153,7 @@ impl DataDir {
         {
             return Err(lost(format!(
                 "{} belongs to another cluster: the log of cluster {} knows none of its members",
-                self.snap.join("db").display(),
+                self.database.display(),
                 ClusterId(log.owner.cluster)
             )));
         }
@@ -252,6 +264,11 @@ impl DataDir {
             "the member has already been bootstrapped, but {wal} has no log. Check --wal-dir: it \
             must name the folder with the .wal files. The rest applies only if they are lost"
         )))
+    }
+
+    /// Returns the newest snapshot of the log that can be read, or an empty one.
+    pub(super) fn newest_snapshot(&self, log: &Log) -> Snapshot {
+        log.snapshots.iter().rev().find_map(|it| self.read_snapshot(it)).unwrap_or_default()
     }
 
     fn read_snapshot(&self, record: &SnapshotRecord) -> Option<Snapshot> {

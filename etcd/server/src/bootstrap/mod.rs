@@ -18,7 +18,10 @@
 //! only_voter refuses to serve alone beside a cluster that still runs
 //! stop_mark  spares a quick restart that check
 //! cluster    finds out which cluster this member belongs to
-//! start      the program, from its settings to its end
+//! room       waits until a full disk has room
+//! mend       replaces a damaged database
+//! start      one run of the member, from its start to its end
+//! lives      the program: it runs the member again after a full disk or damage
 //! check      tells whether the member would start
 //! ```
 
@@ -32,10 +35,13 @@ mod defrag;
 mod folders;
 mod format_0;
 mod founders;
+mod lives;
 mod log;
+mod mend;
 mod only_voter;
 mod ports;
 mod roll_call;
+mod room;
 mod start;
 mod stop_mark;
 mod stored_log;

@@ -2,6 +2,7 @@
 
 mod certificates;
 mod plan;
+mod probes;
 mod socket;
 #[cfg(test)]
 mod tests;
@@ -13,13 +14,13 @@ use crate::config::protection::{Protection, ProtectionError};
 use crate::config::values::ports::PortsConfig;
 use crate::config::{Config, ListenUrl, ServiceConfig};
 use crate::member::Server;
+use crate::member::health::Sickness;
 use crate::peer::PeerClient;
 use crate::state::State;
 use crate::world::{Accept, AnyListener, World};
 use certificates::Findings;
 use hyper::body::Incoming;
-use hyper::header::{CONNECTION, HeaderValue};
-use hyper::{Request, Response, StatusCode};
+use hyper::{Request, Response};
 use plan::{Plan, plan, resolve};
 use raftwire::raftpb::Message;
 use raftwire::tls::{Tls, TlsError};
@@ -81,6 +82,9 @@ pub(super) struct Ports {
     config: PortsConfig,
     /// The sockets that nobody serves yet.
     waiting: Vec<Open>,
+    /// These accept connections while the member does not run.
+    early: Acceptor,
+    early_probes: Acceptor,
     _binder: Binder,
 }
 
@@ -126,26 +130,6 @@ fn proxy_warnings(config: &Config) -> Vec<String> {
     config.world.proxies().iter().flat_map(|it| it.warnings()).map(str::to_owned).collect()
 }
 
-/// Answers for a member that waits for the other founders. It is alive, and not ready.
-fn answer_probe(request: Request<Incoming>) -> Response<String> {
-    let mut query = request.uri().query().unwrap_or_default().split('&');
-    let (status, text) = match request.uri().path() {
-        "/livez" => (StatusCode::OK, "ok\n"),
-        "/health" if query.any(|it| it == "serializable=true") => {
-            (StatusCode::OK, r#"{"health":"true","reason":""}"#)
-        }
-        "/health" => {
-            (StatusCode::SERVICE_UNAVAILABLE, r#"{"health":"false","reason":"RAFT NO LEADER"}"#)
-        }
-        _ => (StatusCode::SERVICE_UNAVAILABLE, "the member waits for the other founders\n"),
-    };
-    let mut response = Response::new(text.to_owned());
-    *response.status_mut() = status;
-    // Later requests must reach the member itself.
-    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-    response
-}
-
 /// Passes the connections of a simulated port to the transport, until that has stopped.
 async fn accept_members(port: Arc<dyn Accept>, transport: Transport<Message>) {
     loop {
@@ -175,7 +159,18 @@ impl Open {
 impl Ports {
     /// Reads the certificates, and listens. It may write a certificate into the data directory.
     pub(super) fn open(config: &Config) -> Result<Self, PortsError> {
-        let (plans, protection) = (plan(config, resolve)?, Protection::new(config, true, None)?);
+        Self::open_planned(config, &plan(config, resolve)?)
+    }
+
+    /// Does what [`open`](Self::open) does, without the ports for members.
+    pub(super) fn open_for_clients(config: &Config) -> Result<Self, PortsError> {
+        let mut plans = plan(config, resolve)?;
+        plans.retain(|plan| plan.serves.is_some());
+        Self::open_planned(config, &plans)
+    }
+
+    fn open_planned(config: &Config, plans: &[Plan<'_>]) -> Result<Self, PortsError> {
+        let protection = Protection::new(config, true, None)?;
         // The member starts all the same, because the files can be replaced while it runs.
         let dates = Findings::of_dates(&protection).unwrap_or_default();
         for warning in protection.warnings.iter().chain(&dates.faults).chain(&dates.warnings) {
@@ -183,7 +178,7 @@ impl Ports {
         }
         proxy_warnings(config).iter().for_each(|warning| warn!("{warning}"));
         let (mut binder, mut waiting) = (Binder::new(config.ports.socket_reuse_port), Vec::new());
-        for plan in &plans {
+        for plan in plans {
             let Plan { url, serves, has_both, .. } = *plan;
             let tls = match serves {
                 None => {
@@ -203,7 +198,9 @@ impl Ports {
             info!(address = open.bound.address, "accepting members");
         }
         let (world, config) = (config.world.clone(), config.ports.clone());
-        Ok(Self { world, peer_tls: protection.members, config, waiting, _binder: binder })
+        let early = Acceptor::default();
+        let (early_probes, peer_tls) = (early.for_probes(), protection.members);
+        Ok(Self { world, peer_tls, config, waiting, early, early_probes, _binder: binder })
     }
 
     /// Returns a new client for the other members.
@@ -216,18 +213,45 @@ impl Ports {
         &self,
         answer: impl Fn(Request<Incoming>) -> Response<String> + Clone + Send + Sync + 'static,
     ) -> io::Result<JoinSet<()>> {
-        let (acceptor, mut tasks) = (Acceptor::default(), JoinSet::new());
-        let probes = acceptor.for_probes();
-        for open in &self.waiting {
-            match open.serves {
-                None => tasks.spawn(acceptor.clone().answer(open.port()?, "peer", answer.clone())),
-                Some(Serves::Metrics) => {
-                    tasks.spawn(probes.clone().answer(open.port()?, "client", answer_probe))
-                }
-                Some(_) => continue,
-            };
+        let mut tasks = self.answer_peers(answer)?;
+        self.answer_probes(|it| it == Serves::Metrics, None, &mut tasks)?;
+        Ok(tasks)
+    }
+
+    /// Answers only members. Stops when the result is dropped.
+    pub(super) fn answer_peers(
+        &self,
+        answer: impl Fn(Request<Incoming>) -> Response<String> + Clone + Send + Sync + 'static,
+    ) -> io::Result<JoinSet<()>> {
+        let mut tasks = JoinSet::new();
+        for open in self.waiting.iter().filter(|it| it.serves.is_none()) {
+            tasks.spawn(self.early.clone().answer(open.port()?, "peer", answer.clone()));
         }
         Ok(tasks)
+    }
+
+    /// Answers probes for a member that has stopped. Stops when the result is dropped.
+    ///
+    /// It speaks no HTTP/2. So a client of gRPC fails to connect, and sends its calls to other members.
+    pub(super) fn answer_sick(&self, sickness: Sickness) -> io::Result<JoinSet<()>> {
+        let mut tasks = JoinSet::new();
+        self.answer_probes(|_| true, Some(sickness), &mut tasks)?;
+        Ok(tasks)
+    }
+
+    fn answer_probes(
+        &self,
+        is_chosen: fn(Serves) -> bool,
+        sickness: Option<Sickness>,
+        tasks: &mut JoinSet<()>,
+    ) -> io::Result<()> {
+        let answer = move |request: Request<Incoming>| probes::answer(request.uri(), sickness);
+        for open in self.waiting.iter().filter(|it| it.serves.is_some_and(is_chosen)) {
+            let is_metrics = open.serves == Some(Serves::Metrics);
+            let acceptor = if is_metrics { &self.early_probes } else { &self.early };
+            tasks.spawn(acceptor.clone().answer(open.port()?, "client", answer));
+        }
+        Ok(())
     }
 
     /// Starts the member, with the TLS and the timeouts for members.
@@ -250,9 +274,7 @@ impl Ports {
             transport.compresses = service.upkeep.compresses();
             transport.snapshot_limits.bytes_per_second = service.upkeep.snapshot_rate();
             transport.snapshot_limits.message_bytes_max = V2_SNAPSHOT_BYTES_MAX;
-            // A faulty leader must not fill the disk. A sound one may have a larger quota, or a file beyond its quota.
-            transport.snapshot_limits.database_bytes_max =
-                service.quota_bytes.saturating_mul(4).max(32 << 30);
+            transport.snapshot_limits.database_bytes_max = service.snapshot_bytes_max();
         })
     }
 

@@ -1,27 +1,28 @@
 //! Starts a member, and serves clients until it is told to stop.
 
-use super::advice::with_advice;
+use super::advice::{cause, with_advice};
 use super::assembly::Assembly;
 use super::cluster::{self, ClusterError};
-use super::data_dir::{DataDir, wal_dir};
+use super::data_dir::DataDir;
 use super::ports::{Ports, PortsError};
 use super::threads::ClientThreads;
-use super::{defrag, format_0, founders, log, stop_mark, systemd};
-use crate::config::{Config, ConfigError, Settings};
+use super::{defrag, mend, stop_mark, systemd};
+use crate::config::{Config, ConfigError};
 use crate::member::Member;
+use crate::member::health::{DiskWatch, Health};
 use crate::peer::{ListingHandler, PeerHandler, learn_patch};
-use crate::state::{ClusterVersion, ETCD_VERSION, MemberAttributes};
+use crate::state::{ClusterVersion, MemberAttributes, io_error, is_about};
 use crate::tasks::{InitialCheckError, check_initially, publish, publish_again, v2};
-use crate::world::{Incident, World};
+use futures_util::future::BoxFuture;
 use raftwire_consensus::{NodeConfig, NodeError, StartOptions};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use std::io::{self, Write};
-use std::process::ExitCode;
+use std::io::{self, ErrorKind};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use thiserror::Error;
 use tokio::time::{sleep, timeout};
-use tracing::{error, info};
+use tracing::info;
 
 /// How long a member waits before it tries again to publish itself.
 const PUBLISH_PAUSE: Duration = Duration::from_millis(100);
@@ -31,7 +32,7 @@ const ENDING_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// Why the member does not start.
 #[derive(Debug, Error)]
-enum StartError {
+pub(super) enum StartError {
     #[error("{0}")]
     Cluster(#[from] ClusterError),
     #[error("{0}")]
@@ -47,81 +48,80 @@ enum StartError {
     /// The text of a [`NodeError`], with advice.
     #[error("{0}")]
     Node(String),
+    /// The same for a damaged database, which the member may be able to mend. `cause` lacks the advice.
+    #[error("{text}")]
+    Damaged { text: String, cause: String },
+    /// The same for a full disk.
+    #[error("{text}")]
+    Full { text: String, cause: String },
     #[error("it has not stopped in time: check its disk. The next start recovers from the log")]
     Stalled,
 }
 
-impl Settings {
-    /// Runs a member until it ends or gets a signal.
-    #[must_use]
-    pub fn run(&self) -> ExitCode {
-        let (log, opened) = match log::start(self) {
-            Ok(started) => started,
-            Err(error) => {
-                // No other place is left to report this error.
-                let _ = writeln!(io::stderr(), "the member ends: {}", StartError::Thread(error));
-                return ExitCode::FAILURE;
+impl StartError {
+    fn of(error: &NodeError, database: &Path, is_alone: Option<bool>) -> Self {
+        let text = with_advice(error, is_alone);
+        match (error, cause(error)) {
+            (_, Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded)) => {
+                Self::Full { text, cause: error.to_string() }
             }
-        };
-        let ended = opened.map_err(StartError::Log).and_then(|()| run(&Config::new(self)?));
-        if let Err(error) = &ended {
-            error!("the member ends: {error}");
+            (NodeError::OpenState(error) | NodeError::State(error), _)
+                if error.kind() == ErrorKind::InvalidData && is_about(database, error) =>
+            {
+                Self::Damaged { text, cause: error.to_string() }
+            }
+            _ => Self::Node(text),
         }
-        log.flush();
-        if ended.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     }
 
-    /// Runs a member in a simulator. The caller must install a `tracing` subscriber to see the logs.
-    ///
-    /// # Errors
-    ///
-    /// Why the member has not started, or has ended by itself.
-    #[doc(hidden)]
-    pub fn run_in(&self, world: Arc<dyn World>) -> Result<(), String> {
-        let mut config = Config::new(self).map_err(|error| error.to_string())?;
-        config.world = world;
-        let Err(error) = run(&config) else { return Ok(()) };
-        match error {
-            StartError::InitialCheck(InitialCheckError::Differs(_)) => {
-                config.world.observe(Incident::FailedInitialCheck);
+    /// Explains the error with which a running member has ended.
+    fn of_member(error: &NodeError, member: &Member) -> Self {
+        let (file, is_alone) =
+            (&member.state().file, Some(member.status().voters == [member.id.0]));
+        // After its first error, the store reports only that it has failed.
+        let first = match (error, member.store().damage(), member.health.disk.database_error()) {
+            (NodeError::State(it), ..) if it.kind() != ErrorKind::Other || !is_about(file, it) => {
+                None
             }
-            StartError::Cluster(ClusterError::NoAnswer(_) | ClusterError::NotAdded { .. }) => {
-                config.world.observe(Incident::FailedToJoin);
-            }
-            StartError::Stalled => config.world.observe(Incident::FailedToStop),
-            _ => {}
-        }
-        Err(error.to_string())
+            (NodeError::State(_), Some(damage), _) => Some(io_error(file, &damage)),
+            (NodeError::State(it), _, Some(kind)) => Some(io::Error::new(kind, it.to_string())),
+            _ => None,
+        };
+        Self::of(first.map(NodeError::State).as_ref().unwrap_or(error), file, is_alone)
     }
 }
 
-fn run(config: &Config) -> Result<(), StartError> {
-    info!(
-        "snapshot-catchup-entries" = config.snapshot_catchup_entries,
-        "snapshot-count" = config.snapshot_count,
-        "data-dir" = %config.data_dir().display(),
-        "wal-dir" = %wal_dir(config).display(),
-        "name" = config.name,
-        "etcd-version" = ETCD_VERSION,
-        "max-wals" = config.founding.max_wals,
-        "max-snapshots" = config.founding.max_snapshots,
-        "force-new-cluster" = config.founding.force_new_cluster,
-        "v2-deprecation" = if config.service.enable_v2 { "not-yet" } else { "write-only" },
-        "client-threads" = config.client_threads,
-        "early-commit" = ?config.early_commit,
-        "peer-compression" = config.service.upkeep.compresses(),
-        "memory-limit" = config.host.memory_bytes,
-        "settings" = config.origins(),
-        "starting a member"
-    );
-    founders::check_flags(config).map_err(ClusterError::from)?;
-    format_0::refuse(&config.data_dir()).map_err(StartError::Node)?;
-    raise_file_limit();
+/// What outlasts one run of the member.
+#[derive(Default)]
+pub(super) struct Process {
+    /// It stays, so that no signal is lost between two runs.
+    stop_request: Option<BoxFuture<'static, ()>>,
+    pub(super) has_started: bool,
+}
+
+impl Process {
+    /// Returns a future that ends when the member shall stop. Call it within a runtime.
+    pub(super) fn stop_request(
+        &mut self,
+        config: &Config,
+    ) -> Result<impl Future + use<'_>, StartError> {
+        let request = self.stop_request.take().map_or_else(|| config.world.stop_request(), Ok);
+        Ok(self.stop_request.insert(request.map_err(StartError::Thread)?))
+    }
+}
+
+/// Runs the member once. `watch` gets all its disk operations.
+pub(super) fn run(
+    config: &Config,
+    watch: &Arc<DiskWatch>,
+    process: &mut Process,
+) -> Result<(), StartError> {
     let threads = ClientThreads::start(config.client_threads).map_err(StartError::Thread)?;
-    let (assembly, mut ports) = start(config, &threads)?;
+    let (assembly, mut ports) = start(config, watch, &threads)?;
+    process.has_started = true;
     threads.handle.block_on(async {
-        let stop_request = config.world.stop_request().map_err(StartError::Thread)?;
-        let (node, id) = (&assembly.member.server.node, assembly.member.id);
+        let stop_request = process.stop_request(config)?;
+        let node = &assembly.member.server.node;
         // This also fails if the member has ended already. Its own error then says why.
         if let Err(error) = ports.serve_members(&assembly)
             && timeout(ENDING_TIME_MAX, node.ended()).await.is_err()
@@ -131,24 +131,32 @@ fn run(config: &Config) -> Result<(), StartError> {
         tokio::spawn(assembly.clone().run_tasks());
         tokio::select! {
             failed = serve(config, &assembly, &mut ports) => failed,
-            () = stop_request => stop(config, &assembly).await,
+            _ = stop_request => stop(config, &assembly).await,
+            damage = mend::await_chance(config, &assembly) => {
+                stop_in_time(&assembly).await?;
+                Err(StartError::of_member(&NodeError::State(damage), &assembly.member))
+            }
             ended = node.ended() => {
                 // As in etcd, a removal is no failure. Otherwise systemd would start the member again.
                 let error = ended.filter(|error| !matches!(**error, NodeError::Removed(_)));
-                let is_alone = Some(node.status().voters == [id.0]);
-                error.map_or(Ok(()), |error| Err(StartError::Node(with_advice(&error, is_alone))))
+                error.map_or(Ok(()), |error| Err(StartError::of_member(&error, &assembly.member)))
             }
         }
     })
 }
 
 /// Checks the directory, opens the ports, finds the cluster, and starts the member.
-fn start(config: &Config, threads: &ClientThreads) -> Result<(Assembly, Ports), StartError> {
-    let disk = config.world.disk();
+fn start(
+    config: &Config,
+    watch: &Arc<DiskWatch>,
+    threads: &ClientThreads,
+) -> Result<(Assembly, Ports), StartError> {
+    let disk = watch.watch(config.world.disk());
     // This comes before TLS, which may write a certificate into the directory.
     let mut dir = DataDir::new(config, disk.clone());
-    let checked = dir.check();
-    let failed = |error: NodeError| StartError::Node(with_advice(&error, dir.is_alone));
+    let finished = mend::finish(&*disk, &dir.snap).map_err(|it| NodeError::Snap(it.into()));
+    let checked = finished.and_then(|()| dir.check());
+    let failed = |error: NodeError| StartError::of(&error, &dir.database, dir.is_alone);
     let contents = checked.map_err(failed)?;
     dir.prepare(&*disk, contents.as_ref()).map_err(failed)?;
     defrag::at_start(&dir.snap, config.founding.defrag_threshold_mib);
@@ -167,7 +175,8 @@ fn start(config: &Config, threads: &ClientThreads) -> Result<(Assembly, Ports), 
     let server =
         ports.start_server(node, &options, disk, &config.service, prepare).map_err(failed)?;
     let member = Member::new(server, config.service.clone(), &config.host);
-    let member = Member { world: config.world.clone(), ..member };
+    let (world, health) = (config.world.clone(), Health::new(watch.clone()));
+    let member = Member { world, health, gives_copies: config.mends, ..member };
     let assembly = Assembly::new(member, &config.clients, config.tls.client_cert_auth);
     handler.attach(&assembly.member);
     Ok((assembly, ports))
@@ -233,13 +242,18 @@ pub(super) fn check_version(
 async fn stop(config: &Config, assembly: &Assembly) -> Result<(), StartError> {
     info!("received a signal, and stops when the open requests have ended");
     systemd::notify(systemd::STOPPING);
+    stop_in_time(assembly).await?;
+    if assembly.member.server.node.status().voters == [assembly.member.id.0] {
+        stop_mark::leave(&config.data_dir());
+    }
+    Ok(())
+}
+
+async fn stop_in_time(assembly: &Assembly) -> Result<(), StartError> {
     if assembly.stop().await.is_err() {
         // Dropping the member would wait for its thread.
         std::mem::forget(assembly.clone());
         return Err(StartError::Stalled);
-    }
-    if assembly.member.server.node.status().voters == [assembly.member.id.0] {
-        stop_mark::leave(&config.data_dir());
     }
     Ok(())
 }

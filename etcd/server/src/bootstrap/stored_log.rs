@@ -4,13 +4,16 @@ use crate::peer::Unapplied;
 use crate::state::Operation;
 use crate::state::entry::{self, Meaning};
 use crate::state::unsupported::Unsupported;
+use crate::state::v2_members;
 use raftwire::MemberId;
 use raftwire::raftpb::{ConfChange, ConfChangeType, Entry, EntryType, HardState, Snapshot, Wire};
+use raftwire::transport::PeerUrl;
+use raftwire_consensus::json::MemberJson;
 use raftwire_storage::disk::Disk;
 use raftwire_storage::wal::{
     Corruption, CorruptionKind, Metadata, RecordKind, SnapshotRecord, WalError, WalReader,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 /// What the check needs of the log.
@@ -20,6 +23,9 @@ pub(super) struct Log {
     /// The indexes of the first and the last entry. There is no gap between them.
     pub(super) first: u64,
     pub(super) last: u64,
+    pub(super) commit: u64,
+    /// The last addresses of each member that a change names.
+    urls: BTreeMap<MemberId, Vec<PeerUrl>>,
     /// The index of the last joint change of members.
     pub(super) joint_change: u64,
     /// The index of the last request for the v2 store that may add a key.
@@ -83,7 +89,7 @@ impl Log {
         log.unapplied.last_change = changes.next_back().unwrap_or(0);
         log.snapshots.retain(|snapshot| snapshot.index <= commit);
         log.snapshots.sort_by_key(|snapshot| (snapshot.term, snapshot.index));
-        Ok(log)
+        Ok(Self { commit, ..log })
     }
 
     /// Adds an entry, which replaces those from its index on.
@@ -101,9 +107,13 @@ impl Log {
         self.refused.truncate(self.refused.partition_point(|(other, _)| *other < index));
         self.changes.truncate(self.changes.partition_point(|(other, _)| *other < index));
         let Some(data) = entry.data.as_ref().filter(|data| !data.is_empty()) else { return };
-        if entry.entry_type == EntryType::CONF_CHANGE {
-            let change = ConfChange::decode(data).map(|it| ConfChange { context: None, ..it });
-            self.changes.extend(change.ok().map(|change| (index, change)));
+        if entry.entry_type == EntryType::CONF_CHANGE
+            && let Ok(mut change) = ConfChange::decode(data)
+        {
+            let member = change.context.take().and_then(|it| serde_json::from_slice(&it).ok());
+            let urls = member.as_ref().map(MemberJson::urls).filter(|urls| !urls.is_empty());
+            self.urls.extend(urls.map(|urls| (change.node_id, urls)));
+            self.changes.push((index, change));
         }
         if entry.entry_type != EntryType::NORMAL {
             return;
@@ -136,6 +146,20 @@ impl Log {
             }
         }
         Some(voters.iter().eq([&MemberId(self.owner.member)]))
+    }
+
+    /// Returns the other members that the log or its newest snapshot names. Some may have left since.
+    pub(super) fn other_members(&self, snapshot: &Snapshot) -> BTreeMap<MemberId, Vec<PeerUrl>> {
+        let store = snapshot.data.as_ref().and_then(|data| raftwire_v2::Store::load(data).ok());
+        let members = store.and_then(|it| v2_members::members(&it).ok()).unwrap_or_default();
+        let mut all = self.urls.clone();
+        for (id, member) in members.iter() {
+            let urls = all.entry(id).or_default();
+            urls.extend(member.urls.iter().cloned());
+            urls.dedup();
+        }
+        all.retain(|id, _| id.0 != self.owner.member && !self.has_removed(*id));
+        all
     }
 
     /// Returns whether the log has the removal of a member.

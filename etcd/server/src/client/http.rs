@@ -192,7 +192,7 @@ impl Drop for Http {
 
 /// Returns `/debug/vars`. etcd also shows its command line there, which may have a password.
 fn vars(member: &Member) -> String {
-    let status = member.status();
+    let status = member.shown_status();
     let raft = json!({
         "id": member.id.to_string(),
         "term": status.term,

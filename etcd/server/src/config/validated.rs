@@ -25,6 +25,7 @@ const CLIENT_THREADS: &str = "RAFTWIRE_CLIENT_THREADS";
 const CLIENT_THREADS_MAX: usize = 64;
 
 const EARLY_COMMIT: &str = "RAFTWIRE_EARLY_COMMIT";
+const MEND: &str = "RAFTWIRE_MEND";
 
 /// etcd's default for `--initial-cluster`.
 const DEFAULT_CLUSTER: &str = "default=http://localhost:2380";
@@ -45,6 +46,8 @@ pub(crate) enum ConfigError {
     ClientThreads(String),
     #[error("{EARLY_COMMIT} is {0}. Write auto, always or off")]
     EarlyCommit(String),
+    #[error("{MEND} is {0}. Write true or false")]
+    Mend(String),
     #[error("{CLUSTER_VERSION} is {0}. Write 3.4, 3.5, 3.6 or 3.7")]
     ClusterVersion(String),
     #[error(
@@ -79,9 +82,16 @@ pub(crate) struct Config {
     /// How many threads serve clients.
     pub(crate) client_threads: usize,
     pub(crate) early_commit: EarlyCommit,
+    /// Whether the member fetches and gives copies to mend a damaged database.
+    pub(crate) mends: bool,
 }
 
 impl Config {
+    /// Keeps a later start in this process from removing the members that were added since the first one.
+    pub(crate) const fn end_forcing(&mut self) {
+        self.values.founding.force_new_cluster = false;
+    }
+
     pub(crate) fn new(settings: &Settings) -> Result<Self, ConfigError> {
         let host = Host::detect();
         let client_threads = client_threads(&host, std::env::var_os(CLIENT_THREADS))?;
@@ -94,8 +104,9 @@ impl Config {
         }
         values.advertise_client_urls = urls::published(&values.advertise_client_urls);
         let early_commit = early_commit(std::env::var_os(EARLY_COMMIT))?;
+        let mends = mends(std::env::var_os(MEND))?;
         let world = Arc::new(OsWorld::default());
-        let config = Self { values, given, host, world, client_threads, early_commit };
+        let config = Self { values, given, host, world, client_threads, early_commit, mends };
         if config.listen_peer_urls.is_empty() {
             return Err(ConfigError::NoPeerUrl(config.origin("listen-peer-urls")));
         }
@@ -218,9 +229,24 @@ fn early_commit(variable: Option<OsString>) -> Result<EarlyCommit, ConfigError> 
     }
 }
 
+fn mends(variable: Option<OsString>) -> Result<bool, ConfigError> {
+    let text = variable.as_deref().unwrap_or_default().to_string_lossy();
+    match switch(unquoted(&text)) {
+        "" | "true" => Ok(true),
+        "false" => Ok(false),
+        _ => Err(ConfigError::Mend(shown(&text))),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_misspelt_switch_does_not_leave_the_mending_on() {
+        let read = ["", "On", "'off'", "false\r", "flase"].map(|it| mends(Some(it.into())).ok());
+        assert_eq!(read, [Some(true), Some(true), Some(false), Some(false), None]);
+    }
 
     #[test]
     fn refuses_an_unknown_word_for_early_commits() {

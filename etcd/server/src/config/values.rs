@@ -160,6 +160,15 @@ pub enum ClusterState {
     Existing,
 }
 
+impl ServiceConfig {
+    /// Returns the largest database that the member accepts from a peer.
+    ///
+    /// A faulty peer must not fill the disk. A sound one may have a larger quota, or a file beyond its quota.
+    pub(crate) fn snapshot_bytes_max(&self) -> u64 {
+        self.quota_bytes.saturating_mul(4).max(32 << 30)
+    }
+}
+
 impl Default for Values {
     fn default() -> Self {
         let matches = Self::augment_args(Command::new("")).try_get_matches_from([""]);

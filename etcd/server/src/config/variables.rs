@@ -31,6 +31,11 @@ pub(super) const OWN: &[(&str, &str, &str)] = &[
         "Whether a follower answers a write after one round trip: auto if it is far from the leader, always, or off. True means auto",
     ),
     (
+        "RAFTWIRE_MEND",
+        "true",
+        "Whether the member replaces its damaged database with a copy from a healthy member, and gives such copies",
+    ),
+    (
         "RAFTWIRE_PEER_COMPRESSION",
         "false",
         "Whether the member compresses what it sends to members that have this setting too. Sizes can then betray secrets, also under TLS",

@@ -1,6 +1,7 @@
 //! A running member with its settings and budgets.
 
 use super::budget::Budgets;
+use super::health::{Health, Sickness};
 use super::release::ReleaseChoice;
 use super::server::{Server, message_bytes_max};
 use super::v2::Times;
@@ -10,14 +11,21 @@ use crate::state::auth::ROOT;
 use crate::state::{Cluster, ClusterVersion, State, User};
 use crate::world::{OsWorld, World};
 use raftwire::MemberId;
-use raftwire_consensus::Status;
+use raftwire_consensus::{Role, Status};
 use raftwire_mvcc::messages::ResponseHeader;
 use raftwire_mvcc::{HashKv, Store};
 use serde_json::{Value, json};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, SetOnce, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
+
+/// When a waiting call first checks whether its client should use another member, and how often after that.
+///
+/// A disk counts as hung no sooner. So most calls need only one timer.
+const FIRST_CHECK: Duration = Duration::from_secs(2);
+const CHECK_PERIOD: Duration = Duration::from_millis(250);
 
 /// What the services, the peers and the tasks of one member share.
 #[derive(Debug)]
@@ -37,6 +45,9 @@ pub(crate) struct Member {
     pub(crate) leaderless: Notify,
     /// Is set when the member finds that its data is damaged.
     pub(crate) damage: SetOnce<()>,
+    pub(crate) health: Health,
+    /// Whether a damaged member may fetch a copy of the database.
+    pub(crate) gives_copies: bool,
     pub(crate) times: Times,
     /// Whether this member has read the times of leases for checkpoints that it has not applied yet.
     pub(crate) is_checkpointing: watch::Sender<bool>,
@@ -56,6 +67,8 @@ impl Member {
             budgets: Budgets::new(host),
             leaderless: Notify::new(),
             damage: SetOnce::new(),
+            health: Health::default(),
+            gives_copies: false,
             times: Times::new(),
             is_checkpointing: watch::Sender::new(false),
             world: Arc::new(OsWorld::default()),
@@ -77,6 +90,20 @@ impl Member {
 
     pub(crate) fn status(&self) -> Status {
         self.server.node.status()
+    }
+
+    /// Returns the status for operators. While the log hangs, the member cannot know who leads.
+    pub(crate) fn shown_status(&self) -> Status {
+        match self.health.condition().sickness {
+            Some(Sickness::HungLog) => {
+                Status { role: Role::Follower, leader: None, ..self.status() }
+            }
+            _ => self.status(),
+        }
+    }
+
+    pub(crate) fn sickness(&self) -> Option<Sickness> {
+        self.damage.get().map(|()| Sickness::Damaged).or_else(|| self.health.condition().sickness)
     }
 
     /// Returns the header of a response.
@@ -103,7 +130,16 @@ impl Member {
 
     /// Limits the time of a wait for the member. Its thread answers nobody while its disk hangs.
     pub(crate) async fn in_time<T>(&self, answer: impl Future<Output = T>) -> Result<T, Error> {
-        timeout(self.timeout, answer).await.map_err(|_| Error::Timeout)
+        let (mut answer, begin, mut limit) = (pin!(answer), Instant::now(), FIRST_CHECK);
+        loop {
+            if let Ok(answer) = timeout_at(begin + limit.min(self.timeout), &mut answer).await {
+                return Ok(answer);
+            }
+            if limit >= self.timeout || self.health.check_serving().is_err() {
+                return Err(Error::Timeout);
+            }
+            limit += CHECK_PERIOD;
+        }
     }
 
     /// Waits between two rounds of a task.

@@ -68,9 +68,15 @@ pub(crate) async fn hand_over(member: &Member) {
         Some(_) => others = fastrand::choice(others).into_iter().collect(),
     }
     if status.role == Role::Leader && !others.is_empty() {
-        node.hand_over(others.into_iter().map(|(_, id)| id).collect());
-        let replaced = node.wait_for(|status| status.leader.is_some_and(|id| id != member.id));
-        // After this time, raft gives up too.
-        let _ = timeout(node.config().election_timeout(), replaced).await;
+        hand_over_to(member, others.into_iter().map(|(_, id)| id).collect()).await;
     }
+}
+
+/// Hands over to the first of `candidates` that is up to date.
+pub(crate) async fn hand_over_to(member: &Member, candidates: Vec<MemberId>) {
+    let node = &member.server.node;
+    node.hand_over(candidates);
+    let replaced = node.wait_for(|status| status.leader.is_some_and(|id| id != member.id));
+    // After this time, raft gives up too.
+    let _ = timeout(node.config().election_timeout(), replaced).await;
 }

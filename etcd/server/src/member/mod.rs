@@ -8,6 +8,7 @@
 //! server       Server: the node with that state
 //! budget       the memory that requests may take
 //! permits      the threads for work that waits for the disk
+//! health       what is wrong with the disk, and what that means for clients
 //! handle       Member: the server with its settings and budgets
 //! propose      passes requests to the log
 //! alarms       raises alarms, and checks the quota
@@ -25,6 +26,7 @@ mod applier;
 mod budget;
 mod commit_pace;
 mod handle;
+pub(crate) mod health;
 pub(crate) mod leadership;
 pub(crate) mod leases;
 pub(crate) mod membership;

@@ -13,7 +13,7 @@ mod readings;
 mod slow;
 
 pub(crate) use calls::{Answering, MethodName};
-pub(crate) use readings::Readings;
+pub(crate) use readings::{Readings, text_of_stopped};
 pub(crate) use slow::SlowLog;
 
 use crate::config::values::observing::ObservingConfig;

@@ -17,6 +17,8 @@ pub(crate) struct Readings {
     pub(crate) has_leader: bool,
     pub(crate) is_leader: bool,
     pub(crate) is_learner: bool,
+    /// The cause, if the member is sick.
+    pub(crate) sickness: Option<&'static str>,
     pub(crate) committed: u64,
     pub(crate) applied: u64,
     pub(crate) revision: u64,
@@ -68,9 +70,18 @@ const LABELLED: &[(&str, Row<String>)] = &[
     ("server_id", ("etcd_server_id", "The id of the member", |it| it.id.clone())),
 ];
 
+/// This gauge is 1 with the cause of a sickness, or 0 with the cause `none`.
+const SICK: &str = "raftwire_member_sick";
+
+/// Returns the metrics of a member that has stopped because of a sickness.
+pub(crate) fn text_of_stopped(cause: &str) -> String {
+    format!("etcd_server_has_leader 0\netcd_server_is_leader 0\n{SICK}{{cause=\"{cause}\"}} 1\n")
+}
+
 /// A metric for each row of the tables.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Gauges {
+    sick: IntGaugeVec,
     gauges: Vec<IntGauge>,
     counters: Vec<Counter>,
     labelled: Vec<IntGaugeVec>,
@@ -78,7 +89,9 @@ pub(super) struct Gauges {
 
 impl Gauges {
     pub(super) fn register(registry: &Registry) -> prometheus::Result<Self> {
-        let mut all = Self::default();
+        let help = "Whether this member is sick, and why";
+        let sick = register_int_gauge_vec_with_registry!(SICK, help, &["cause"], registry)?;
+        let mut all = Self { sick, gauges: Vec::new(), counters: Vec::new(), labelled: Vec::new() };
         for &(name, help, _) in GAUGES {
             all.gauges.push(register_int_gauge_with_registry!(name, help, registry)?);
         }
@@ -97,6 +110,9 @@ impl Gauges {
     }
 
     pub(super) fn set(&self, readings: &Readings) {
+        self.sick.reset();
+        let cause = readings.sickness;
+        self.sick.with_label_values(&[cause.unwrap_or("none")]).set(cause.is_some().into());
         for (gauge, (.., read)) in self.gauges.iter().zip(GAUGES) {
             gauge.set(read(readings).try_into().unwrap_or(i64::MAX));
         }

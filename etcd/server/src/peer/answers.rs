@@ -1,14 +1,18 @@
 //! Answers the HTTP requests of other members, with the statuses, headers and texts of etcd.
 
+use super::copies::Copies;
 use super::protocol::{
-    CLUSTER_ID, DOWNGRADE, HASH, KEEP_ALIVE, MEMBER_ID, MEMBERS, PROMOTABLE, PROMOTE, RENEW_MANY,
-    REVISION, RUNNING_HASH, TIME_TO_LIVE, VERSION, VERSION_AND_PATCH, in_time, malformed,
+    CLUSTER_ID, COPY, COPY_PART, DOWNGRADE, HASH, KEEP_ALIVE, MEMBER_ID, MEMBERS, PROMOTABLE,
+    PROMOTE, RENEW_MANY, REVISION, RUNNING_HASH, TIME_TO_LIVE, VERSION, VERSION_AND_PATCH, VITALS,
+    in_time, malformed,
 };
+use super::vitals::Vitals;
 use super::{LeaderClient, PeerClient, lease_answers, versions};
 use crate::auth::{Connection, Permission};
 use crate::error::Error;
 use crate::member::Member;
 use crate::messages::HashKvRequest;
+use prost::Message;
 use raftwire::MemberId;
 use raftwire::transport::{Driver, HttpHandler, HttpRequest, HttpResponse, ResponseFuture};
 use raftwire_mvcc::Error as StoreError;
@@ -30,6 +34,7 @@ pub struct PeerHandler(Arc<OnceLock<io::Result<Attached>>>);
 #[derive(Debug)]
 struct Attached {
     member: Weak<Member>,
+    copies: Arc<Copies>,
     thread: Driver,
 }
 
@@ -40,7 +45,7 @@ impl PeerHandler {
             let thread = Driver::start_named("peers", "peers").inspect_err(|error| {
                 error!(%error, "cannot start the thread that answers other members. Restart the member");
             })?;
-            Ok(Attached { member: Arc::downgrade(member), thread })
+            Ok(Attached { member: Arc::downgrade(member), copies: Arc::default(), thread })
         });
     }
 }
@@ -49,9 +54,9 @@ impl HttpHandler for PeerHandler {
     fn answer(&self, request: HttpRequest) -> ResponseFuture {
         // The task ends with this set, when the transport gives up.
         let mut task = JoinSet::new();
-        if let Some(Ok(Attached { member, thread })) = self.0.get() {
-            let member = member.clone();
-            let answer = async move { Some(answer(&member.upgrade()?, &request).await) };
+        if let Some(Ok(Attached { member, copies, thread })) = self.0.get() {
+            let (member, copies) = (member.clone(), copies.clone());
+            let answer = async move { Some(answer(&member.upgrade()?, &copies, &request).await) };
             task.spawn_on(answer, thread.handle());
         }
         Box::pin(async move {
@@ -61,7 +66,7 @@ impl HttpHandler for PeerHandler {
     }
 }
 
-async fn answer(member: &Arc<Member>, request: &HttpRequest) -> HttpResponse {
+async fn answer(member: &Arc<Member>, copies: &Copies, request: &HttpRequest) -> HttpResponse {
     let HttpRequest { head, body, .. } = request;
     let path = head.target.split('?').next().unwrap_or_default();
     let ids = (path.strip_prefix(PROMOTE), path.strip_prefix(RUNNING_HASH));
@@ -77,6 +82,12 @@ async fn answer(member: &Arc<Member>, request: &HttpRequest) -> HttpResponse {
         ("GET", _, (_, Some(revision))) => {
             with_cluster(member, answer_running_hash(member, revision).await)
         }
+        ("GET", VITALS, _) => {
+            let response = HttpResponse::new(200, Vitals::of(member).encode_to_vec());
+            with_member(member, with_cluster(member, response))
+        }
+        ("POST", COPY, _) => copies.answer_begin(member, body).await,
+        ("POST", COPY_PART, _) => copies.answer_part(body).await,
         ("POST", KEEP_ALIVE, _) => lease_answers::keep_alive(member, body).await,
         ("POST", RENEW_MANY, _) => lease_answers::renew_many(member, body).await,
         ("POST", TIME_TO_LIVE, _) => lease_answers::time_to_live(member, body).await,

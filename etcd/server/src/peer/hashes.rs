@@ -1,6 +1,6 @@
 //! Asks the other members for hashes of their data.
 
-use super::others::{ANSWER_TIME_MAX, Others};
+use super::others::{ANSWER_TIME_MAX, Peers};
 use super::protocol::{CLUSTER_ID, HASH, MEMBER_ID, REVISION, RUNNING_HASH};
 use bytes::Bytes;
 use hyper::{Request, Response, StatusCode, header};
@@ -40,7 +40,7 @@ pub(crate) enum NoHash {
     NoAnswer,
 }
 
-impl Others {
+impl Peers<'_> {
     /// Returns the running hash of each other member at a revision.
     pub(crate) async fn running_hashes(&self, revision: i64) -> Vec<(MemberId, Running)> {
         let request = Request::get(format!("{RUNNING_HASH}{revision}")).body(Bytes::new());
@@ -69,7 +69,7 @@ impl Others {
     pub(crate) async fn hashes(&self, revision: i64, time_max: Duration) -> Vec<PeerHash> {
         let request = Request::get(HASH)
             .header(header::CONTENT_TYPE, "application/json")
-            .header(CLUSTER_ID, format!("{:x}", self.member.cluster_id))
+            .header(CLUSTER_ID, format!("{:x}", self.cluster_id))
             .body(json!({ "revision": revision }).to_string().into());
         let read = |id, response: Option<_>| {
             self.read_hash(id, revision, &response.ok_or(NoHash::NoAnswer)?)
@@ -96,9 +96,9 @@ impl Others {
     }
 
     /// Returns whether a response comes from the expected member. Another member may have taken over the address.
-    fn is_from(&self, id: MemberId, response: &Response<Bytes>) -> bool {
+    pub(super) fn is_from(&self, id: MemberId, response: &Response<Bytes>) -> bool {
         let number = |name| u64::from_str_radix(text(response, name)?, 16).ok();
-        number(CLUSTER_ID) == Some(self.member.cluster_id)
+        number(CLUSTER_ID) == Some(self.cluster_id)
             && number(MEMBER_ID).is_none_or(|other| other == id.0)
     }
 }

@@ -7,6 +7,8 @@
 //! versions        tells and asks the releases of the members
 //! patches         asks which patch release the members of etcd run
 //! hashes          asks the other members for hashes of their data
+//! vitals          tells and asks how healthy a member is
+//! copies          gives a damaged member a copy of the database
 //! leader          forwards the requests that only the leader can answer
 //! learners        refuses promotions that old releases of etcd would refuse
 //! promotion       promotes a learner, at the leader or with its consent
@@ -18,6 +20,7 @@
 
 mod answers;
 mod client;
+mod copies;
 mod hashes;
 mod leader;
 mod learners;
@@ -32,13 +35,16 @@ mod starts;
 #[cfg(test)]
 mod tests;
 mod versions;
+mod vitals;
 
 pub use answers::PeerHandler;
 pub(crate) use client::PeerClient;
+pub(crate) use copies::CopyRequest;
 pub(crate) use hashes::{PeerHash, Running};
 pub(crate) use leader::LeaderClient;
-pub(crate) use others::Others;
+pub(crate) use others::{Others, Peers};
 pub(crate) use patches::learn_patch;
 pub(crate) use renewals::Renewer;
 pub(crate) use starts::{ListingHandler, Unapplied};
 pub(crate) use versions::Claim;
+pub(crate) use vitals::Report;

@@ -7,7 +7,9 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use hyper::{Request, Response, http};
 use raftwire::MemberId;
+use raftwire::transport::PeerUrl;
 use raftwire_consensus::json::MemberJson;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -27,23 +29,40 @@ impl Others {
         Self { member, client }
     }
 
-    /// Sends a request to all other members at the same time. Returns the response of each.
+    /// Returns the other members of this moment.
+    pub(crate) fn peers(&self) -> Peers<'_> {
+        let Self { member, client } = self;
+        Peers { client, cluster_id: member.cluster_id, urls: member.cluster().others(member.id) }
+    }
+
+    /// Returns the list of members that each answering member has. An answer in another form lists nobody.
+    pub(super) async fn lists(&self) -> Vec<(MemberId, Vec<MemberJson>)> {
+        let answers =
+            self.peers().ask(Request::get(MEMBERS).body(Bytes::new()), ANSWER_TIME_MAX).await;
+        let list = |it: Response<Bytes>| serde_json::from_slice(it.body()).unwrap_or_default();
+        answers.into_iter().filter_map(|(id, answer)| Some((id, list(answer?)))).collect()
+    }
+}
+
+/// Some members of a cluster. A member that does not run can ask them too.
+#[derive(Clone, Debug)]
+pub(crate) struct Peers<'a> {
+    pub(crate) client: &'a PeerClient,
+    pub(crate) cluster_id: u64,
+    pub(crate) urls: BTreeMap<MemberId, Vec<PeerUrl>>,
+}
+
+impl Peers<'_> {
+    /// Sends a request to all of them at the same time. Returns the response of each.
     pub(super) async fn ask(
         &self,
         request: http::Result<Request<Bytes>>,
         time_max: Duration,
     ) -> Vec<(MemberId, Option<Response<Bytes>>)> {
         let Ok(request) = &request else { return Vec::new() };
-        let ask = |(id, urls): (MemberId, Vec<_>)| async move {
-            (id, timeout(time_max, self.client.ask_any(&urls, request)).await.ok().flatten())
-        };
-        join_all(self.member.cluster().others(self.member.id).into_iter().map(ask)).await
-    }
-
-    /// Returns the list of members that each answering member has. An answer in another form lists nobody.
-    pub(super) async fn lists(&self) -> Vec<(MemberId, Vec<MemberJson>)> {
-        let answers = self.ask(Request::get(MEMBERS).body(Bytes::new()), ANSWER_TIME_MAX).await;
-        let list = |it: Response<Bytes>| serde_json::from_slice(it.body()).unwrap_or_default();
-        answers.into_iter().filter_map(|(id, answer)| Some((id, list(answer?)))).collect()
+        let asked = self.urls.iter().map(|(id, urls)| async move {
+            (*id, timeout(time_max, self.client.ask_any(urls, request)).await.ok().flatten())
+        });
+        join_all(asked).await
     }
 }

@@ -26,6 +26,12 @@ pub(super) const TIME_TO_LIVE: &str = "/leases/internal";
 pub(super) const KEEP_ALIVE: &str = "/leases";
 /// Renews several leases.
 pub(super) const RENEW_MANY: &str = "/raftwire/leases";
+/// Asks how healthy a member is.
+pub(super) const VITALS: &str = "/raftwire/vitals";
+/// Begins a copy of the database, asks for its next part, and asks a damaged member whether it wants a copy.
+pub(super) const COPY: &str = "/raftwire/copy";
+pub(super) const COPY_PART: &str = "/raftwire/copy/part";
+pub(super) const MENDING: &str = "/raftwire/mending";
 
 pub(super) const CLUSTER_ID: &str = "X-Etcd-Cluster-ID";
 /// The member that answers, in hexadecimal, and its revision. Members of etcd send neither.

@@ -65,7 +65,8 @@ pub(super) fn answer(member: &Member, with_patch: bool) -> Option<String> {
 impl Others {
     /// Returns the claim of each member, this one included.
     pub(crate) async fn claims(&self) -> Vec<Claim> {
-        let answers = self.ask(Request::get(VERSION).body(Bytes::new()), ANSWER_TIME_MAX).await;
+        let answers =
+            self.peers().ask(Request::get(VERSION).body(Bytes::new()), ANSWER_TIME_MAX).await;
         let claims = answers.into_iter().map(|(_, answer)| Claim::read(answer?.body()));
         let own = Claim::Raftwire(self.member.counts_as());
         claims.map(|claim| claim.unwrap_or(Claim::Unknown)).chain([own]).collect()

@@ -5,13 +5,14 @@ use super::encode::{Encoded, ResponseBytes};
 use super::health::Check;
 use super::scrape;
 use super::services::Services;
-use super::table::{Method, MethodId, Priority, ServedBy};
+use super::table::{Kind, Method, MethodId, Priority, ServedBy};
 use super::v2::V2;
 use crate::auth::Caller;
 use crate::error::Error;
 use crate::member::{Member, Permit, leadership};
 use crate::metrics::{Answering, Metrics};
 use crate::peer::LeaderClient;
+use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -45,6 +46,11 @@ impl Method {
     /// Returns whether a call goes before the others when the member is overloaded.
     pub(crate) fn is_first(&self) -> bool {
         self.priority == Priority::First
+    }
+
+    /// Returns whether a member with a hung disk refuses the method. Operators can still look at such a member.
+    fn needs_healthy_disk(&self) -> bool {
+        !(self.is_first() && self.kind == Kind::Unary) && self.service != "grpc.health.v1.Health"
     }
 }
 
@@ -84,7 +90,8 @@ impl Dispatcher {
             }
             Ok(((method.run)(self.services.clone(), caller, input), permit))
         });
-        let needs_leader = metadata.requires_leader.then(|| self.member.clone());
+        let end = (method.kind != Kind::Unary)
+            .then(|| end_of_stream(self.member.clone(), method, metadata.requires_leader).boxed());
         async move {
             let (answer, permit) = match running {
                 Ok((running, permit)) => (running.await, permit),
@@ -92,7 +99,7 @@ impl Dispatcher {
             };
             match answer {
                 Ok(Encoded::Stream(parts)) => {
-                    return Ok(Encoded::Stream(follow(parts, answering, permit, needs_leader)));
+                    return Ok(Encoded::Stream(follow(parts, answering, permit, end)));
                 }
                 Ok(Encoded::Whole(ref message)) => answering.sent(message.len()),
                 Ok(Encoded::Long { bytes, .. }) => answering.sent(bytes),
@@ -124,6 +131,9 @@ impl Dispatcher {
         if metadata.requires_leader && !leadership::expects_leader(&self.member) {
             return Err(Error::NoLeader);
         }
+        if method.needs_healthy_disk() {
+            self.member.health.check_serving()?;
+        }
         let bytes = metadata.received_bytes + metadata.unpacked_bytes;
         if method.priority != Priority::Low || bytes < LASTING_BYTES_MIN {
             return Ok(None);
@@ -132,24 +142,30 @@ impl Dispatcher {
     }
 }
 
-/// Counts the responses of a stream, and keeps its permit. Ends the stream if it needs a leader, and the
-/// member has been without one for long.
+/// Waits until the client of a stream should use another member. Returns the reason.
+async fn end_of_stream(member: Arc<Member>, method: &Method, needs_leader: bool) -> Error {
+    tokio::select! {
+        biased;
+        () = member.leaderless.notified(), if needs_leader => Error::NoLeader,
+        () = member.health.wait_for(|it| it.sends_clients_away && method.needs_healthy_disk()) => Error::HungDisk,
+    }
+}
+
+/// Counts the responses of a stream, and keeps its permit. Ends the stream with the error from `end`.
 fn follow(
     mut parts: ResponseBytes,
     mut answering: Answering,
     permit: Option<Permit>,
-    needs_leader: Option<Arc<Member>>,
+    mut end: Option<BoxFuture<'static, Error>>,
 ) -> ResponseBytes {
-    let mut leaderless =
-        needs_leader.map(|member| async move { member.leaderless.notified().await }.boxed());
     let mut has_ended = false;
     let parts = stream::poll_fn(move |context| {
         let _permit = &permit;
         if has_ended {
             return Poll::Ready(None);
         }
-        let part = match leaderless.as_mut().map(|leaderless| leaderless.poll_unpin(context)) {
-            Some(Poll::Ready(())) => Some(Err(Error::NoLeader)),
+        let part = match end.as_mut().map(|end| end.poll_unpin(context)) {
+            Some(Poll::Ready(error)) => Some(Err(error)),
             _ => ready!(parts.poll_next_unpin(context)),
         };
         match &part {

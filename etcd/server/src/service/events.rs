@@ -8,13 +8,18 @@ use raftwire_mvcc::WatchStream;
 use raftwire_mvcc::messages::WatchResponse;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// The pause between two steps of a watch that is far behind. Without it, the watch would keep its thread from other calls.
+const HISTORY_PAUSE: Duration = Duration::from_millis(1);
 
 /// The responses to the watches of one stream.
 pub(super) struct Events {
     member: Arc<Member>,
     share: Arc<Share>,
     stream: Arc<WatchStream>,
-    /// A step that waits for the disk.
+    /// A step that waits for the disk, or the pause after a long step.
     reading: Option<BoxFuture<'static, Result<Option<WatchResponse>, Error>>>,
 }
 
@@ -41,6 +46,10 @@ impl Events {
                 let response = ready!(reading.poll_unpin(context));
                 self.reading = None;
                 break response?;
+            }
+            if self.stream.take_long_step() {
+                self.reading = Some(sleep(HISTORY_PAUSE).map(|()| Ok(None)).boxed());
+                continue;
             }
             if let response @ Some(_) = ready!(self.stream.poll_cached(context))? {
                 break response;

@@ -3,6 +3,7 @@
 use super::kv::Kv;
 use crate::auth::Caller;
 use crate::error::Error;
+use crate::member::Member;
 use crate::messages::{AlarmType, HealthCheckRequest, HealthCheckResponse, ServingStatus};
 use futures_util::{Stream, StreamExt, stream};
 use raftwire_mvcc::messages::RangeRequest;
@@ -11,7 +12,7 @@ use raftwire_mvcc::messages::RangeRequest;
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Check {
     Leader,
-    /// A serializable read gets an answer. A damaged member passes, because a restart would not mend it.
+    /// A serializable read gets an answer. A damaged member passes, because the cluster may need its vote.
     Alive,
     DataCorruption,
     Read {
@@ -35,12 +36,10 @@ impl Health {
         if !request.service.is_empty() {
             return Err(Error::UnknownService);
         }
-        let is_sound = self.kv.member.check_sound().is_ok();
-        let status = if is_sound { ServingStatus::Serving } else { ServingStatus::NotServing };
-        Ok(HealthCheckResponse { status: status.into() })
+        Ok(response(serves(&self.kv.member)))
     }
 
-    /// Returns a stream that stays open. The health changes only when the member finds damage.
+    /// Returns a stream that stays open, and tells each change of the health.
     pub(super) async fn watch(
         &self,
         caller: &Caller,
@@ -48,21 +47,25 @@ impl Health {
     ) -> Result<impl Stream<Item = Result<HealthCheckResponse, Error>> + use<>, Error> {
         let unknown = HealthCheckResponse { status: ServingStatus::ServiceUnknown.into() };
         let health = self.check(caller, request).await.unwrap_or(unknown);
-        let (member, may_change) =
-            (self.kv.member.clone(), health.status() == ServingStatus::Serving);
-        let change = stream::once(async move {
-            member.damage.wait().await;
-            Ok(HealthCheckResponse { status: ServingStatus::NotServing.into() })
+        let first = (self.kv.member.clone(), health.status() == ServingStatus::Serving);
+        let changes = stream::unfold(first, async |(member, served)| {
+            tokio::select! {
+                _ = member.damage.wait(), if served => {}
+                () = member.health.wait_for(|_| serves(&member) != served) => {}
+            }
+            Some((Ok(response(!served)), (member, !served)))
         });
-        Ok(stream::iter([Ok(health)])
-            .chain(change.take(may_change.into()))
-            .chain(stream::pending()))
+        let count = if health == unknown { 0 } else { usize::MAX };
+        Ok(stream::iter([Ok(health)]).chain(changes.take(count)).chain(stream::pending()))
     }
 
     /// Runs a check.
     pub(super) async fn probe(&self, check: Check) -> Result<(), Error> {
         let member = &self.kv.member;
+        let condition = member.health.condition();
         match check {
+            Check::Alive | Check::Read { .. } if condition.needs_restart => Err(Error::HungDisk),
+            Check::Read { serializable: false } if condition.is_unready => Err(Error::HungDisk),
             Check::Leader => member.status().leader.map(drop).ok_or(Error::NoLeader),
             Check::Alive => match self.read(true).await {
                 Err(Error::Damaged) => Ok(()),
@@ -86,4 +89,13 @@ impl Health {
             Err(error) => Err(error),
         }
     }
+}
+
+fn serves(member: &Member) -> bool {
+    member.check_sound().and_then(|()| member.health.check_serving()).is_ok()
+}
+
+fn response(serves: bool) -> HealthCheckResponse {
+    let status = if serves { ServingStatus::Serving } else { ServingStatus::NotServing };
+    HealthCheckResponse { status: status.into() }
 }

@@ -41,12 +41,14 @@ impl Maintenance {
         _: &Caller,
         _: StatusRequest,
     ) -> Result<StatusResponse, Error> {
-        let status = self.member.status();
+        let status = self.member.shown_status();
         let (size, in_use) = self.member.store().file_size();
         let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
         let mut errors =
             Vec::from_iter(status.leader.is_none().then(|| Error::NoLeader.to_string()));
         errors.extend(self.member.check_sound().err().map(|error| error.to_string()));
+        errors
+            .extend(self.member.health.condition().is_unready.then(|| Error::HungDisk.to_string()));
         errors.extend(self.member.cluster().alarms.list().map(
             |AlarmMember { member_id, alarm }| {
                 format!("memberID:{member_id} alarm:{}", alarm_name(alarm))

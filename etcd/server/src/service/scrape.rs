@@ -2,6 +2,7 @@
 
 use super::table::{Kind, MethodId};
 use crate::member::Member;
+use crate::member::health::Sickness;
 use crate::metrics::{MethodName, Metrics, Readings};
 use crate::state::ETCD_VERSION;
 use prometheus::Registry;
@@ -27,7 +28,7 @@ pub(super) fn register(member: &Member) -> prometheus::Result<Metrics> {
 }
 
 pub(super) fn readings(member: &Member) -> Readings {
-    let (status, store) = (member.status(), member.store());
+    let (status, store) = (member.shown_status(), member.store());
     let version = member.cluster().version.map(|version| version.to_string()).unwrap_or_default();
     let WrittenKeys { put, deleted, .. } = store.written_keys();
     let (file_bytes, used_bytes) = store.file_size();
@@ -37,6 +38,7 @@ pub(super) fn readings(member: &Member) -> Readings {
         cluster_version: version.strip_suffix(".0").unwrap_or_default().to_owned(),
         has_leader: status.leader.is_some(),
         is_leader: status.role == Role::Leader,
+        sickness: member.sickness().map(Sickness::name),
         is_learner: status.is_learner(),
         committed: status.commit,
         applied: status.applied,

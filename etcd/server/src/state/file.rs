@@ -5,7 +5,7 @@ use raftwire_bolt::{Database, Snapshot};
 use raftwire_mvcc::{Error, Options, Store};
 use raftwire_storage::disk::Disk;
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Opens the store in a file, unless it has something that the member cannot honour.
 pub(super) fn open(disk: &dyn Disk, path: &Path, options: Options) -> io::Result<Store> {
@@ -49,5 +49,18 @@ pub(crate) fn io_error(path: &Path, error: &Error) -> io::Error {
         }
         _ => ErrorKind::Other,
     };
-    io::Error::new(kind, format!("{}: {error}", path.display()))
+    io::Error::new(kind, FileError { path: path.to_owned(), cause: error.to_string() })
+}
+
+/// Returns whether an error comes from the database at `path`.
+pub(crate) fn is_about(path: &Path, error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<FileError>());
+    cause.is_some_and(|cause| cause.path == path)
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {cause}", path.display())]
+struct FileError {
+    path: PathBuf,
+    cause: String,
 }

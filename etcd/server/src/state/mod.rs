@@ -48,7 +48,7 @@ pub(crate) use apply::State;
 pub(crate) use cluster::Cluster;
 pub use cluster_version::ETCD_VERSION;
 pub(crate) use cluster_version::{ClusterVersion, Patch};
-pub(crate) use file::{check_database, database_options, io_error};
+pub(crate) use file::{check_database, database_options, io_error, is_about};
 pub use ids::{cluster_id, member_id};
 pub use outcome::Reply;
 pub(crate) use outcome::{Outcome, Refusal, Success};

@@ -50,7 +50,7 @@ pub(crate) async fn check_initially(
                 hashed => break hashed.map_err(|error| InitialCheckError::Hash(id, error))?,
             }
         };
-        let hashes = others.hashes(own.hash_revision, member.timeout).await;
+        let hashes = others.peers().hashes(own.hash_revision, member.timeout).await;
         warn_of_missing(&hashes);
         for (peer, other) in answered(&hashes).filter(|(_, other)| other.hash != own.hash) {
             let is_comparable = other.compact_revision == own.compact_revision;
@@ -97,7 +97,7 @@ async fn current_hashes(
     let mut attempts = 1;
     loop {
         let own = member.hash_kv(0).await?;
-        let hashes = others.hashes(own.hash_revision, member.timeout).await;
+        let hashes = others.peers().hashes(own.hash_revision, member.timeout).await;
         let tally = Tally::of_hashes(member, own, &hashes);
         let is_unsettled = !tally.has_majority && !tally.suspects.is_empty();
         let lacks_votes = comparable(own, &hashes).count() < answered(&hashes).count();
@@ -172,7 +172,7 @@ pub(super) async fn run_for_compactions(member: &Member, others: &Others) {
 /// Returns whether all members have the same hash for a compaction, or `None` if that is unknown.
 async fn check_compaction(member: &Member, others: &Others, revision: i64) -> Option<bool> {
     let own = member.hash_kv(revision).await.ok()?;
-    let hashes = others.hashes(revision, member.timeout).await;
+    let hashes = others.peers().hashes(revision, member.timeout).await;
     warn_of_missing(&hashes);
     let (tally, checked) =
         (Tally::of_hashes(member, own, &hashes), comparable(own, &hashes).count());

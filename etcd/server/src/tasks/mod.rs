@@ -10,6 +10,7 @@
 //! tally         decides whose data is wrong
 //! checks        etcd's checks of hashes, which raise an alarm
 //! damage        finds damage in this member, and contains it
+//! sickness      steps aside while the disk is slow or hangs
 //! v2            expires the keys of the v2 API, and warns about that API
 //! ```
 
@@ -20,6 +21,7 @@ mod compaction;
 mod damage;
 mod expiry;
 mod publish;
+mod sickness;
 mod tally;
 pub(crate) mod v2;
 mod versions;
@@ -38,13 +40,14 @@ const LEADERLESS_ELECTIONS: u32 = 3;
 pub(crate) async fn run(member: &Member, others: &Others) {
     tokio::join!(
         versions::run(member, others),
-        expiry::run(member),
+        expiry::run(member, others),
         v2::run(member),
         checkpoints::run(member),
         compaction::run(member),
         checks::run_periodic(member, others),
         checks::run_for_compactions(member, others),
         damage::run(member, others),
+        sickness::run(member, others),
         monitor_leader(member),
         absent::run(member),
         alarms::watch_quota(member),

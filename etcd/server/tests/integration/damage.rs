@@ -1,6 +1,10 @@
-//! A damaged member stops answering, and the others go on.
+//! A damaged member stops answering, and the others go on. If it may, it then mends itself.
 
-use crate::support::{Cluster, Member, check_dir, http_get, until, until_true, wait};
+use crate::support::{
+    Cluster, Member, Program, check_dir, http_get, http_send, tests_with_etcd, until, until_true,
+    wait,
+};
+use prost::Message;
 use raftwire_bolt::{Batch, Database};
 use raftwire_etcd::messages::*;
 use std::fs;
@@ -21,13 +25,24 @@ fn places(bytes: &[u8], text: &str) -> Vec<usize> {
 }
 
 /// Starts a cluster in which member 1 has the right value in its file, in a page that no commit needs.
-fn start() -> Cluster {
-    let cluster = Cluster::start(&[]);
+fn start(mends: bool, third: Program) -> Cluster {
+    let mut cluster = Cluster::new(3, &[]);
+    cluster[1].wrapper = vec!["env".into(), format!("RAFTWIRE_MEND={mends}").into()];
+    let cluster = cluster.run([Program::Raftwire, Program::Raftwire, third]);
     for (key, text) in [("account", RIGHT), ("a", "second value"), ("b", "third value")] {
         cluster[1].put(key, format!("{text:5000}"));
         until("a commit", || places(&fs::read(file(&cluster, 1)).unwrap(), text).pop());
     }
     cluster
+}
+
+/// Changes the value in the file of member 1, so that the checksum of its page fails.
+fn flip(cluster: &Cluster) {
+    let path = file(cluster, 1);
+    let opened = fs::File::options().write(true).open(&path).unwrap();
+    for place in places(&fs::read(&path).unwrap(), RIGHT) {
+        opened.write_all_at(WRONG.as_bytes(), place as u64).unwrap();
+    }
 }
 
 /// Restarts member 1 with the wrong value. Its checksums are right, as if etcd had written the file last.
@@ -81,17 +96,13 @@ fn assert_contained(cluster: &Cluster) {
 
 #[test]
 fn the_scrub_finds_a_flipped_byte_that_nobody_reads() {
-    let cluster = start();
+    let cluster = start(false, Program::Raftwire);
     cluster.lead(1);
     let damaged = cluster[1].ready().client();
     let mut watch = wait(damaged.watch("quiet"));
     let mut health: Streaming<HealthCheckResponse> =
         wait(damaged.open_with_one("/grpc.health.v1.Health/Watch", HealthCheckRequest::default()));
-    let path = file(&cluster, 1);
-    let opened = fs::File::options().write(true).open(&path).unwrap();
-    for place in places(&fs::read(&path).unwrap(), RIGHT) {
-        opened.write_all_at(WRONG.as_bytes(), place as u64).unwrap();
-    }
+    flip(&cluster);
     cluster[1].wait_for_log("the page has changed");
     assert_eq!(wait(watch.message()).unwrap_err().code(), Code::Unavailable);
     for status in [ServingStatus::Serving, ServingStatus::NotServing] {
@@ -102,9 +113,47 @@ fn the_scrub_finds_a_flipped_byte_that_nobody_reads() {
 
 #[test]
 fn the_majority_decides_who_differs() {
-    let cluster = start();
+    let cluster = start(false, Program::Raftwire);
     restart_with_wrong_value(&cluster);
     cluster[2].wait_for_log(&format!("the data of member {:x} differs", cluster[1].id()));
     assert_contained(&cluster);
     assert!(!cluster[1].log().contains("differs"), "a damaged member blames another one");
+}
+
+fn mends_after(harm: fn(&Cluster), third: Program) {
+    let cluster = start(true, third);
+    // The copy has several parts.
+    (0..3).for_each(|it| cluster[1].put(&format!("large{it}"), vec![it; 1 << 20]));
+    let id = cluster[1].id();
+    harm(&cluster);
+    cluster[1].wait_for_log("this member has mended itself");
+    cluster[1].put("later", "value");
+    cluster.assert_equal();
+    assert_eq!(cluster[1].id(), id);
+    let kept = fs::read(file(&cluster, 1).with_extension("damaged")).unwrap();
+    assert!(!places(&kept, WRONG).is_empty());
+    cluster[1].stop();
+    cluster[1].serve(third);
+    cluster.assert_equal();
+}
+
+#[test]
+fn an_outvoted_member_mends_itself() {
+    mends_after(restart_with_wrong_value, Program::Raftwire);
+}
+
+tests_with_etcd! {
+    etcd_confirms_a_copy_and_takes_the_mended_directory: mends_after(flip, Program::Etcd("3.7"));
+}
+
+#[test]
+fn a_stranger_gets_no_copy_in_the_name_of_a_member() {
+    let cluster = Cluster::start(&[]);
+    cluster.leader();
+    for id in [cluster[1].id(), cluster[2].id(), 7] {
+        for line in ["POST /raftwire/copy", "POST /raftwire/copy/part"] {
+            let answer = http_send(&cluster[1].peer_address, line, "", &id.encode_to_vec());
+            assert_eq!(answer.unwrap().0, 412);
+        }
+    }
 }

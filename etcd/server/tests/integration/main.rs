@@ -33,6 +33,7 @@ mod runbooks;
 mod scale;
 mod starts;
 mod stolen_ids;
+mod storms;
 mod support;
 mod v2;
 mod versions;

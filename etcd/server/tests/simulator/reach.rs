@@ -1,7 +1,7 @@
 //! What a search must reach, and which plans are likely to get there.
 
 use crate::machine::counts::{Counted, Hit, counted};
-use crate::plan::{Aim, Kind, Loss, Plan};
+use crate::plan::{Aim, Fault, Kind, Loss, Plan};
 use crate::promise::Promise;
 use raftwire_consensus::EarlyCommit;
 
@@ -39,6 +39,9 @@ counted! {
         Vouching,
         Election,
         SuspectedLeader,
+        /// A leader has handed over because of its disk.
+        StepAside,
+        WaitForRoom,
         /// A member has missed changes of roles, has installed a snapshot, and was then checked.
         RightsAfterSnapshot,
         LateAnswerToLeader,
@@ -120,6 +123,13 @@ fn seen(seen: Seen, plan: &Plan) -> bool {
             is_early && plan.members > 1 && plan.has_small_values()
         }
         AllowedRequest | RefusedRequest | RefusalAfterRevocation => plan.has_users,
+        StepAside => {
+            let is_long = |it: &Fault| {
+                matches!((it.kind, it.aim), (Kind::SlowDisk, Aim::Leader)) && it.span.as_secs() >= 3
+            };
+            plan.members >= 3 && plan.faults.iter().any(is_long)
+        }
+        WaitForRoom => hit(Hit::FullDisk, plan),
         SuspectedLeader => fault(Kind::Kill, plan),
         RightsAfterSnapshot => fault(Kind::Lag, plan) && plan.has_users,
         LateAnswerToLeader => answers_late(|aim| matches!(aim, Aim::Leader)),

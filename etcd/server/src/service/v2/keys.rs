@@ -123,6 +123,8 @@ impl V2 {
                 Poll::Ready(None)
             }
         });
-        Ok((index, events.map(|event| event.shared_json())))
+        let member = self.member.clone();
+        let end = Box::pin(async move { member.health.wait_for(|it| it.sends_clients_away).await });
+        Ok((index, events.take_until(end).map(|event| event.shared_json())))
     }
 }

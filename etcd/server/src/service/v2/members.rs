@@ -33,7 +33,7 @@ impl V2 {
     }
 
     pub(crate) fn leader(&self) -> Result<String, Failure> {
-        let leader = self.member.status().leader.and_then(|id| self.find_member(id));
+        let leader = self.member.shown_status().leader.and_then(|id| self.find_member(id));
         let leader = leader.ok_or_else(|| Failure::refused(503, "During election"))?;
         Ok(go_json(&V2Member::from(leader)))
     }
@@ -78,7 +78,7 @@ impl V2 {
     pub(crate) fn self_stats(&self) -> String {
         let member = &self.member;
         let name = self.find_member(member.id).unwrap_or_default().name;
-        let leader = member.status().leader.unwrap_or(MemberId(0));
+        let leader = member.shown_status().leader.unwrap_or(MemberId(0));
         let (started, leader_since) = (member.times.started, member.times.leader_since());
         let state = MemberState { name: &name, started, leader, leader_since };
         go_json(&member.server.node.transport().self_stats(&state))

@@ -65,7 +65,7 @@ enum Answer {
 async fn tally_running(member: &Member, others: &Others, revision: i64) -> Option<Tally> {
     let own = member.store().running_hash(revision)?;
     let mut answers = Vec::new();
-    for (id, running) in others.running_hashes(revision).await {
+    for (id, running) in others.peers().running_hashes(revision).await {
         let Running::Hash { hash, revision: current } = running else { continue };
         let is_ahead = || current > Some(member.store().revision());
         // After the read, this member has applied all entries that the other one had when it answered.
@@ -87,7 +87,7 @@ async fn compare_whole(member: &Member, others: &Others, tie: &Notify) -> i64 {
         // During the pause, the others reach this revision.
         let revision = member.store().revision();
         sleep(PERIOD).await;
-        let answers = others.running_hashes(revision).await;
+        let answers = others.peers().running_hashes(revision).await;
         let has = |answer| answers.iter().any(|(_, other)| *other == answer);
         is_due |= has(Running::Lacking);
         // A member that does not answer may be one of etcd.
@@ -109,7 +109,7 @@ async fn compare_whole(member: &Member, others: &Others, tie: &Notify) -> i64 {
 
 /// Returns the tally, and whether it has the hashes of all members.
 async fn tally_whole(member: &Member, others: &Others, revision: i64) -> Option<(Tally, bool)> {
-    let hashes = others.hashes(revision, WHOLE_TIME_MAX).await;
+    let hashes = others.peers().hashes(revision, WHOLE_TIME_MAX).await;
     hashes.iter().find(|(_, hash)| hash.is_ok())?;
     let own = member.hash_kv(revision).await.ok()?;
     let tally = Tally::of_hashes(member, own, &hashes);

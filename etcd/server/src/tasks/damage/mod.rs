@@ -10,6 +10,7 @@
 mod compare;
 mod scrub;
 
+use crate::member::health::Sickness;
 use crate::member::{Member, leadership, run_blocking};
 use crate::peer::Others;
 use crate::world::Incident;
@@ -29,7 +30,11 @@ pub(super) async fn run(member: &Member, others: &Others) {
             (format!("the majority of the members has other data at revision {revision}"), true)
         }
     };
-    error!("this member is damaged, and stops serving clients: {cause}. {}", advice(member));
+    error!(
+        cause = Sickness::Damaged.name(),
+        "this member is damaged, and stops serving clients: {cause}. {}",
+        advice(member)
+    );
     member.world.observe(Incident::Damaged);
     // Nobody else sets it.
     let _ = member.damage.set(());
@@ -59,7 +64,7 @@ fn advice(member: &Member) -> String {
             .to_owned();
     }
     format!(
-        "Replace it: run `etcdctl member remove {}` and `etcdctl member add` at another member. Then \
+        "Unless it mends itself, replace it: run `etcdctl member remove {}` and `etcdctl member add` at another member. Then \
         start this one with an empty data directory, an empty --wal-dir if it has one, and \
         --initial-cluster-state=existing",
         member.id

@@ -154,12 +154,18 @@ fn a_full_file_system() {
     hosts[0].set("ETCD_DATA_DIR", format!("{disk}/data"));
     start(&mut hosts, OURS);
     let [host] = &mut hosts;
-    host.try_run(&format!("cat /dev/zero >{disk}/other")).unwrap_err();
-    until_true("the member ends", || {
-        let _ = host.try_run(&format!("{PUT_LARGE} --command-timeout=1s"));
-        host.has_ended()
-    });
-    assert!(host.log().contains("The disk is full"), "{}", host.log());
+    let fill = |host: &mut Host, count: usize| {
+        host.try_run(&format!("cat /dev/zero >{disk}/other")).unwrap_err();
+        until_true("the member waits for room", || {
+            let _ = host.try_run(&format!("{PUT_LARGE} --command-timeout=1s"));
+            host.log().matches("The disk is full").count() >= count
+        });
+    };
+    fill(host, 1);
+    host.run(&format!("rm {disk}/other"));
+    host.retry(PUT_LARGE);
+    fill(host, 2);
+    assert!(!host.has_ended());
     host.set("LARGER", host.path("larger").display());
     host.run(relocate);
     host.retry(PUT_LARGE);

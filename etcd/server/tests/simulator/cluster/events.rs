@@ -75,6 +75,9 @@ pub(super) fn observe_incident(incident: Incident) {
     INCIDENTS.with(|all| all.push((host, incident)));
     match incident {
         Incident::Damaged => ensure!(Healthy, is_harmed(host), "m{host} calls itself damaged"),
+        Incident::Mended => ensure!(Healthy, is_harmed(host), "m{host} has replaced its database"),
+        Incident::SteppedAside => count(Seen::StepAside),
+        Incident::AwaitsRoom => count(Seen::WaitForRoom),
         Incident::Disputed => {
             let has_reason = HARMED.with(|hosts| !hosts.is_empty());
             ensure!(Healthy, has_reason, "m{host} says that another member has other data");

@@ -76,6 +76,10 @@ impl World for Surroundings {
         Arc::new(self.drive.clone())
     }
 
+    fn free_bytes(&self, _: &Path) -> io::Result<u64> {
+        Ok(if self.drive.0.with(|it| it.full.is_some()) { 0 } else { u64::MAX })
+    }
+
     fn dial(&self, options: SocketOptions) -> Option<Arc<dyn Dial>> {
         Some(Arc::new(Dialer(options)))
     }

@@ -34,6 +34,8 @@ pub(crate) enum Trap {
 pub(crate) struct DriveState {
     pub(crate) disk: FaultDisk,
     pub(crate) sync_time: Duration,
+    /// Each sync takes exactly this much longer.
+    pub(crate) sync_delay: Duration,
     /// Whether some reads wait for the disk.
     pub(crate) is_cold: bool,
     /// Which operations hang, and until when.
@@ -56,8 +58,17 @@ impl Drive {
     pub(crate) fn new(sync_time: Duration, is_cold: bool) -> Self {
         let disk = FaultDisk::new(fastrand::u64(..));
         let (hang, trap, full, broken) = (None, None, None, None);
-        let state =
-            DriveState { disk, sync_time, is_cold, hang, trap, full, broken, has_failed: false };
+        let state = DriveState {
+            disk,
+            sync_time,
+            sync_delay: Duration::ZERO,
+            is_cold,
+            hang,
+            trap,
+            full,
+            broken,
+            has_failed: false,
+        };
         Self(Arc::new(Shared::new(state)))
     }
 
@@ -67,8 +78,8 @@ impl Drive {
     }
 
     fn await_sync(&self) {
-        let usual = self.0.with(|it| it.sync_time);
-        sleep(usual / 2 + up_to(usual) * if one_in(100) { 20 } else { 1 });
+        let (usual, delay) = self.0.with(|it| (it.sync_time, it.sync_delay));
+        sleep(delay + usual / 2 + up_to(usual) * if one_in(100) { 20 } else { 1 });
     }
 
     /// Runs an operation that modifies the disk. An active fault may delay it or make it fail.

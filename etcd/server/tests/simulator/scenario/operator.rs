@@ -55,7 +55,7 @@ fn find(members: Vec<ClusterMember>, host: u8) -> Option<ClusterMember> {
     members.into_iter().find(|member| member.peer_urls == [peer_url(host)])
 }
 
-pub(super) async fn add(cluster: &'static Cluster) {
+pub(crate) async fn add(cluster: &'static Cluster) {
     // Until a second voter runs, a restarted first one could not tell whether it was added.
     let is_learner = one_in(2) || !cluster.begin.get().is_zero() && cluster.hosts().len() == 1;
     let number = cluster.next_host();

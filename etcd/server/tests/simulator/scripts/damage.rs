@@ -19,11 +19,11 @@ use std::path::Path;
 use tokio::time::sleep;
 
 const SEEDS: u64 = 4;
-const RIGHT: &str = "balance=1000";
-const WRONG: &str = "balance=9000";
+pub(super) const RIGHT: &str = "balance=1000";
+pub(super) const WRONG: &str = "balance=9000";
 
 /// Writes a known value, and then runs `script`. The value is in a database page that later commits do not touch.
-fn run(members: u8, flags: &str, script: impl AsyncFnOnce(&'static Cluster)) {
+pub(super) fn run(members: u8, flags: &str, script: impl AsyncFnOnce(&'static Cluster)) {
     let plan = Plan::quiet(members).with_flags("--backend-batch-interval=100ms").with_flags(flags);
     with_cluster(plan, async |cluster| {
         for (key, text) in [("account", RIGHT), ("a", "second"), ("b", "third")] {
@@ -31,7 +31,7 @@ fn run(members: u8, flags: &str, script: impl AsyncFnOnce(&'static Cluster)) {
             Client::new(cluster).send(Request::Put(put)).await.unwrap();
             sleep(ms(500)).await;
         }
-        within(ms(60_000), "to find the damage", script(cluster)).await;
+        within(ms(60_000), "to find the damage", Box::pin(script(cluster))).await;
     });
 }
 
@@ -42,8 +42,23 @@ fn falsify(mut bytes: Vec<u8>) -> Vec<u8> {
     bytes
 }
 
+/// Changes a value in the file of a database, so that the checksum of its page fails.
+pub(super) fn flip(host: &Host) {
+    HARMED.with(|hosts| hosts.insert(host.number));
+    let (disk, path) = (host.drive.disk(), Path::new(DATABASE));
+    let wrong = falsify(disk.contents(path).unwrap());
+    disk.open(path).unwrap().write_durably_at(&wrong, 0).unwrap();
+}
+
+/// Leaves the file of an earlier mending.
+fn forbid_mending(host: &Host) {
+    let (disk, path) = (host.drive.disk(), Path::new(DATABASE).with_extension("damaged"));
+    disk.create(&path).unwrap();
+    disk.sync_dir(path.parent().unwrap()).unwrap();
+}
+
 /// Kills a member, and changes a value in its database. The page checksums stay valid. The host then restarts the member.
-fn restart_with_wrong_value(host: &Host) {
+pub(super) fn restart_with_wrong_value(host: &Host) {
     host.kill();
     HARMED.with(|hosts| hosts.insert(host.number));
     let file = host.drive.disk().open_database(Path::new(DATABASE)).unwrap();
@@ -80,10 +95,8 @@ fn a_leader_finds_a_flipped_byte_that_nobody_reads_and_hands_over() {
     run_seeds(SEEDS, |_| {
         run(3, "", async |cluster| {
             let (leader, followers) = roles(cluster);
-            HARMED.with(|hosts| hosts.insert(leader.number));
-            let (disk, path) = (leader.drive.disk(), Path::new(DATABASE));
-            let wrong = falsify(disk.contents(path).unwrap());
-            disk.open(path).unwrap().write_durably_at(&wrong, 0).unwrap();
+            forbid_mending(leader);
+            flip(leader);
             check_containment(cluster, leader, followers[0]).await;
         });
     });
@@ -95,6 +108,7 @@ fn a_member_that_differs_from_the_majority_never_serves_again() {
     run_seeds(SEEDS, |_| {
         run(3, "", async |cluster| {
             let hosts = cluster.hosts();
+            forbid_mending(hosts[0]);
             restart_with_wrong_value(hosts[0]);
             check_containment(cluster, hosts[0], hosts[1]).await;
             sleep(ms(1000)).await;

@@ -1,6 +1,7 @@
 //! Tests the expiry times of leases, and the order in which candidates win an election.
 
 use super::calls::*;
+use super::failover::under_load;
 use super::{roles, run_on_three};
 use crate::cluster::{Client, Host, until, within};
 use crate::machine::drive::Area;
@@ -49,6 +50,33 @@ fn each_of_many_leases_ends_within_a_second_of_its_time() {
 
 #[test]
 #[ignore = "it is slow without optimisation"]
+fn a_storm_of_expired_leases_ends_soon_and_spares_a_renewed_one() {
+    const LEASES: i64 = 10_000;
+    run_on_three(1, "", async |cluster, _| {
+        let (leader, followers) = roles(cluster);
+        let client = &mut Client::at(cluster, leader.number);
+        let connection = client.connect().await.unwrap();
+        for first in (1..=LEASES).step_by(500) {
+            let grant = async |id| {
+                connection
+                    .call::<()>("Lease/LeaseGrant", &LeaseGrantRequest { id, ttl: 4 })
+                    .await
+                    .unwrap()
+            };
+            join_all((first..first + 500).map(grant)).await;
+        }
+        sleep(ms(2500)).await;
+        assert_eq!(renew(client, LEASES).await.unwrap(), 4);
+        // At etcd's pace, the leases would need 10 s.
+        let effect = Box::pin(under_load(cluster, &followers, sleep(ms(2000)))).await;
+        assert!(effect.new_terms == 0 && effect.slowest_request < ms(100), "{effect:?}");
+        let left: LeaseLeasesResponse = client.call("Lease/LeaseLeases", &()).await.unwrap();
+        assert_eq!((left.leases.len(), left.leases[0].id), (1, LEASES));
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
 fn a_lease_survives_a_leader_whose_log_hangs() {
     run_on_three(4, "", async |cluster, _| {
         let (leader, followers) = roles(cluster);
@@ -66,8 +94,9 @@ fn a_lease_survives_a_leader_whose_log_hangs() {
         tokio::join!(keep_alive, async {
             write(old).await.unwrap_err();
             let end = within(ms(5000), "to end the watch", watch.next::<()>()).await;
-            assert_refused(end, "no leader");
-            // By the clock of the old leader, the lease has expired now.
+            assert_refused(end, "disk of this member hangs");
+            // By the clock of the old leader, the lease has then expired.
+            sleep(ms(2000)).await;
             renew(old, 1).await.unwrap_err();
         });
         assert_eq!(renew(old, 1).await.unwrap(), 3);

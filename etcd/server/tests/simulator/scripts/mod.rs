@@ -11,6 +11,8 @@
 //! quota      a full database, and stalled backups
 //! memory     queues stay within their limits when a client, a follower or a disk stands still
 //! damage     a member with damaged files stops serving
+//! mending    it replaces a damaged database
+//! sickness   a member with a slow, hung or full disk steps aside
 //! tasks      automatic compaction, progress of watches, and downgrades
 //! upkeep     commits, a forced start, compactions and defragmentation, at short and long heartbeats
 //! ```
@@ -21,10 +23,12 @@ mod distance;
 mod failover;
 mod leases;
 mod memory;
+mod mending;
 mod quorum;
 mod quota;
 mod recovery;
 mod resets;
+mod sickness;
 mod tasks;
 mod upkeep;
 mod users;

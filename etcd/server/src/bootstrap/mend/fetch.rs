@@ -1,0 +1,138 @@
+//! Fetches a copy of the database from one member, and compares it with the majority.
+
+use super::MendError;
+use crate::bootstrap::roll_call;
+use crate::bootstrap::stored_log::Log;
+use crate::peer::{CopyRequest, PeerClient, PeerHash, Peers, Running};
+use crate::state::State;
+use futures_util::future::join_all;
+use raftwire::MemberId;
+use raftwire::transport::PeerUrl;
+use raftwire_mvcc::{HashKv, Options};
+use raftwire_storage::disk::Disk;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// How long a member may take to list the members.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
+/// How long a member of etcd gets to reach the revision of the copy, and to hash its whole database.
+const ETCD_LAG: Duration = Duration::from_secs(1);
+const ETCD_HASH_TIME_MAX: Duration = Duration::from_secs(120);
+
+type Addresses = BTreeMap<MemberId, Vec<PeerUrl>>;
+
+pub(super) struct Fetcher<'a> {
+    pub(super) disk: &'a dyn Disk,
+    /// The file for the copy.
+    pub(super) path: &'a Path,
+    pub(super) log: &'a Log,
+    pub(super) client: &'a PeerClient,
+    pub(super) request: CopyRequest,
+    pub(super) bytes_max: u64,
+}
+
+/// What the other members have at the revision of the copy.
+struct Hashes {
+    revision: i64,
+    running: Vec<(MemberId, Running)>,
+    of_etcd: Vec<PeerHash>,
+}
+
+impl Fetcher<'_> {
+    /// Writes a durable and checked copy. Returns the member that has given it.
+    pub(super) async fn fetch(&self, known: &Addresses) -> Result<MemberId, MendError> {
+        let peers = self.find_peers(known).await?;
+        // The next attempt should not depend on the same member.
+        let mut sources: Vec<_> = peers.urls.iter().collect();
+        fastrand::shuffle(&mut sources);
+        let mut refusals = Vec::new();
+        for (&id, urls) in sources {
+            match self.request.begin(self.client, urls).await {
+                Ok(revision) => {
+                    // The members remember the hashes of a revision only for a while, so they are asked at once.
+                    let (hashes, received) =
+                        tokio::join!(ask_hashes(&peers, revision), self.receive(id, urls));
+                    received?;
+                    return self.check(&hashes).map(|()| id);
+                }
+                Err(error) => refusals.push(format!("{id}: {error}")),
+            }
+        }
+        Err(MendError::NoCopy(refusals.join("; ")))
+    }
+
+    /// Returns the other members that answer. The log may lack the newest ones, so the `known` ones list them.
+    async fn find_peers(&self, known: &Addresses) -> Result<Peers<'_>, MendError> {
+        let owner = self.log.owner;
+        let ask = async |urls: &Vec<PeerUrl>| {
+            let answer = roll_call::ask(urls, self.client, ANSWER_TIME_MAX).await.ok()?;
+            (answer.cluster.0 == owner.cluster).then_some(answer.members)
+        };
+        let listed = join_all(known.values().map(ask)).await.into_iter().flatten().flatten();
+        let others = listed.filter(|member| member.id != owner.member);
+        let others: Addresses = others.map(|member| (MemberId(member.id), member.urls())).collect();
+        let answers = join_all(others.values().map(ask)).await;
+        let voters =
+            answers.iter().flatten().map(|it| it.iter().filter(|it| !it.is_learner).count()).min();
+        let urls: Addresses =
+            others.into_iter().zip(answers).filter_map(|(it, list)| list.and(Some(it))).collect();
+        // This only saves a useless transfer. `check` decides.
+        if urls.len() <= voters.unwrap_or(0) / 2 {
+            return Err(MendError::NoMajority);
+        }
+        Ok(Peers { client: self.client, cluster_id: owner.cluster, urls })
+    }
+
+    async fn receive(&self, id: MemberId, urls: &[PeerUrl]) -> Result<(), MendError> {
+        self.disk.remove_if_exists(self.path)?;
+        let (mut file, mut offset) = (self.disk.create(self.path)?, 0);
+        while offset <= self.bytes_max {
+            let part = self.request.part(self.client, urls, offset).await;
+            let part = part.map_err(|error| MendError::NoCopy(format!("{id}: {error}")))?;
+            if part.is_empty() {
+                return Ok(file.sync()?);
+            }
+            file.write_at(&part, offset)?;
+            offset += part.len() as u64;
+        }
+        Err(MendError::BadCopy("it is much larger than the quota"))
+    }
+
+    fn check(&self, Hashes { revision, running, of_etcd }: &Hashes) -> Result<(), MendError> {
+        let state = State::open(self.disk, self.path, Options::default())?;
+        let (store, members) = (&state.store, state.cluster().members());
+        let (index, _) = store.saved_index().map_err(io::Error::other)?;
+        let need = |holds: bool, fault| holds.then_some(()).ok_or(MendError::BadCopy(fault));
+        need(store.is_verified(), "it has no checksums")?;
+        need(store.revision() == *revision, "it has another revision than announced")?;
+        need(index >= self.log.commit, "it lacks entries that this member has committed")?;
+        need(members.iter().any(|it| it.id == self.log.owner.member), "it lacks this member")?;
+
+        let own = store.running_hash(*revision);
+        let is_same =
+            |it: &Running| matches!(*it, Running::Hash { hash: hash @ Some(_), .. } if hash == own);
+        let mut agreeing: Vec<_> =
+            running.iter().filter(|it| is_same(&it.1)).map(|it| it.0.0).collect();
+        if !of_etcd.is_empty() {
+            let own = store.hash_kv(*revision).map_err(io::Error::other)?;
+            let is_same =
+                |it: HashKv| (it.hash, it.compact_revision) == (own.hash, own.compact_revision);
+            agreeing.extend(of_etcd.iter().filter(|it| it.1.is_ok_and(is_same)).map(|it| it.0.0));
+        }
+        let voters = || members.iter().filter(|member| !member.is_learner);
+        let votes = voters().filter(|voter| agreeing.contains(&voter.id)).count();
+        need(votes > voters().count() / 2, "no majority has confirmed its hash")
+    }
+}
+
+async fn ask_hashes(peers: &Peers<'_>, revision: i64) -> Hashes {
+    let (running, mut etcd) = (peers.running_hashes(revision).await, peers.clone());
+    etcd.urls.retain(|id, _| running.contains(&(*id, Running::Lacking)));
+    if !etcd.urls.is_empty() {
+        sleep(ETCD_LAG).await;
+    }
+    Hashes { revision, running, of_etcd: etcd.hashes(revision, ETCD_HASH_TIME_MAX).await }
+}

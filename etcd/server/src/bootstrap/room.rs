@@ -1,0 +1,50 @@
+//! Waits until a full disk has room again.
+//!
+//! The member starts anew afterwards. It never repeats the failed write, because the system may have dropped earlier ones.
+
+use super::data_dir::wal_dir;
+use super::ports::Ports;
+use crate::config::Config;
+use crate::member::health::Sickness;
+use raftwire_storage::wal::SEGMENT_BYTES;
+use std::io;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// The room that one commit of the database usually needs.
+const COMMIT_BYTES: u64 = 4 << 20;
+
+/// How often the member looks at the disk.
+const PERIOD: Duration = Duration::from_millis(500);
+/// The longest pause before the first look. The pause doubles if the disk is soon full again.
+///
+/// The free bytes can mislead: they show neither a user's quota nor a lack of inodes.
+const PAUSE_MAX: Duration = Duration::from_secs(16);
+/// After this time, a full disk counts as a new fault.
+const MEMORY: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Default)]
+pub(super) struct Room {
+    /// When the last wait ended, and its pause.
+    last: Option<(Instant, Duration)>,
+}
+
+impl Room {
+    /// Answers probes until there is room for a segment of the log, and for a commit.
+    pub(super) async fn wait(&mut self, config: &Config) -> io::Result<()> {
+        // The followers replace their leader at once if its port refuses connections.
+        let ports = Ports::open_for_clients(config).map_err(io::Error::other)?;
+        let _answering = ports.answer_sick(Sickness::FullDisk)?;
+        let recent = self.last.filter(|(end, _)| end.elapsed() < MEMORY);
+        let pause = recent.map_or(PERIOD, |(_, pause)| (2 * pause).min(PAUSE_MAX));
+        sleep(pause).await;
+        let (wal, snap) = (wal_dir(config), config.data_dir().join("member/snap"));
+        while config.world.free_bytes(&wal)? < SEGMENT_BYTES + COMMIT_BYTES
+            || config.world.free_bytes(&snap)? < COMMIT_BYTES
+        {
+            sleep(PERIOD).await;
+        }
+        self.last = Some((Instant::now(), pause));
+        Ok(())
+    }
+}

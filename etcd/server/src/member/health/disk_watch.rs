@@ -1,0 +1,97 @@
+//! Records the disk operations in progress, and the times of the log's syncs.
+//!
+//! Only the disk counts. A long request also stops the member for a while, but it would stop any other member too.
+
+use super::sync_times::SyncTimes;
+use std::io::ErrorKind;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// A healthy disk writes at least 16 MB in a second. So the size of a write alone does not make it slow.
+const BYTES_PER_MICROSECOND: u64 = 16;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Operation {
+    /// A durable write of this many bytes to the log.
+    LogSync(usize),
+    /// A read, write or sync of a database.
+    Database,
+    Other,
+}
+
+/// For how long the oldest operations in progress have been waiting.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Waits {
+    pub(crate) any: Duration,
+    pub(crate) database: Duration,
+}
+
+/// Each file of a [watched disk](Self::watch) holds a reference to this.
+#[derive(Debug, Default)]
+pub(crate) struct DiskWatch(Mutex<Records>);
+
+#[derive(Debug, Default)]
+struct Records {
+    /// The operations in progress, with their beginnings. A thread has at most one.
+    running: Vec<(Operation, Instant)>,
+    syncs: SyncTimes,
+    database_error: Option<ErrorKind>,
+}
+
+impl Operation {
+    const fn transfer_time(self) -> Duration {
+        match self {
+            Self::LogSync(bytes) => Duration::from_micros(bytes as u64 / BYTES_PER_MICROSECOND),
+            Self::Database | Self::Other => Duration::ZERO,
+        }
+    }
+}
+
+impl DiskWatch {
+    fn records(&self) -> MutexGuard<'_, Records> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn run<T>(&self, operation: Operation, work: impl FnOnce() -> T) -> T {
+        let begin = Instant::now();
+        self.records().running.push((operation, begin));
+        let result = work();
+        let end = matches!(operation, Operation::LogSync(_)).then(Instant::now);
+        let Records { running, syncs, .. } = &mut *self.records();
+        if let Some(position) = running.iter().position(|it| *it == (operation, begin)) {
+            running.swap_remove(position);
+        }
+        if let Some(end) = end {
+            syncs.add(begin, end, operation.transfer_time());
+        }
+        result
+    }
+
+    pub(super) fn set_database_error(&self, kind: ErrorKind) {
+        self.records().database_error = Some(kind);
+    }
+
+    /// Returns the last error of a database's file. The store's later errors have only its text.
+    pub(crate) fn database_error(&self) -> Option<ErrorKind> {
+        self.records().database_error
+    }
+
+    pub(crate) fn waits(&self) -> Waits {
+        let (now, mut waits) = (Instant::now(), Waits::default());
+        for &(operation, begin) in &self.records().running {
+            let waited = (now - begin).saturating_sub(operation.transfer_time());
+            waits.any = waits.any.max(waited);
+            if operation == Operation::Database {
+                waits.database = waits.database.max(waited);
+            }
+        }
+        waits
+    }
+
+    /// Returns the times of the log's syncs, if there were any of late.
+    pub(crate) fn syncs(&self) -> Option<SyncTimes> {
+        let now = Instant::now();
+        self.records().syncs.at(now)
+    }
+}

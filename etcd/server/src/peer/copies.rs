@@ -1,0 +1,217 @@
+//! Gives a damaged member a copy of the database, in parts.
+//!
+//! ```text
+//! damaged member                       healthy member
+//!       ── COPY, with a random token ──▶
+//!       ◀── MENDING, with that token ──     at the address that the cluster has for the damaged member
+//!       ◀── the revision of the copy ──     after a linearizable read
+//!       ── COPY_PART, until one is empty ──▶
+//! ```
+//!
+//! Raft sends a snapshot only to a member's own address. The call back gives a copy the same protection.
+
+use super::client::PeerClient;
+use super::protocol::{COPY, COPY_PART, MENDING, in_time, malformed, post};
+use crate::error::Error;
+use crate::member::{Member, run_blocking};
+use bytes::Bytes;
+use hyper::{Request, Response, StatusCode};
+use prost::Message;
+use raftwire::MemberId;
+use raftwire::transport::{HttpResponse, PeerUrl};
+use raftwire_mvcc::Frozen;
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Mutex, mpsc};
+use tokio::time::{sleep, timeout};
+use tracing::info;
+
+/// The size of a part. The transport must send it within its timeout for writes, also on a slow link.
+const PART_BYTES: u64 = 1 << 20;
+/// Each side gives up after this time without a part. The copy keeps the file from reusing its pages.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
+/// The header with the token in the call back, and the body that confirms it.
+const TOKEN: &str = "X-Raftwire-Token";
+const CONFIRMED: &str = "mending";
+
+/// The body of a request to [`COPY`] and to [`COPY_PART`].
+#[derive(Clone, PartialEq, Eq, Message)]
+pub(crate) struct CopyRequest {
+    #[prost(uint64, tag = "1")]
+    member: u64,
+    #[prost(string, tag = "2")]
+    token: String,
+    /// How many bytes the member has received.
+    #[prost(uint64, tag = "3")]
+    offset: u64,
+}
+
+/// The damaged member's side.
+impl CopyRequest {
+    pub(crate) fn new(member: MemberId) -> io::Result<Self> {
+        let mut random = [0; 16];
+        getrandom::fill(&mut random).map_err(|error| io::Error::other(error.to_string()))?;
+        let token = format!("{:032x}", u128::from_le_bytes(random));
+        Ok(Self { member: member.0, token, offset: 0 })
+    }
+
+    /// Answers a request at the peer port while this member mends itself.
+    pub(crate) fn answer<B>(&self, request: &Request<B>) -> Response<String> {
+        let is_own = request.headers().get(TOKEN).is_some_and(|it| self.has_token(it.as_bytes()));
+        if is_own && request.uri().path() == MENDING {
+            return Response::new(CONFIRMED.to_owned());
+        }
+        let mut response = Response::new("the member is starting\n".to_owned());
+        *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+        response
+    }
+
+    /// Asks a member to begin a copy. Returns the revision of the copy.
+    pub(crate) async fn begin(&self, client: &PeerClient, urls: &[PeerUrl]) -> io::Result<i64> {
+        Ok(i64::decode(self.send(client, urls, COPY).await?)?)
+    }
+
+    /// Returns the part at `offset`. An empty one ends the copy.
+    pub(crate) async fn part(
+        &self,
+        client: &PeerClient,
+        urls: &[PeerUrl],
+        offset: u64,
+    ) -> io::Result<Bytes> {
+        Self { offset, ..self.clone() }.send(client, urls, COPY_PART).await
+    }
+
+    async fn send(&self, client: &PeerClient, urls: &[PeerUrl], path: &str) -> io::Result<Bytes> {
+        let ask = async {
+            let request = post(path, self.encode_to_vec().into())?;
+            loop {
+                let response = client.ask_any(urls, &request).await?;
+                if response.status() != StatusCode::ACCEPTED {
+                    return Some(response);
+                }
+            }
+        };
+        let response = timeout(IDLE_TIME_MAX, ask).await.ok().flatten();
+        let response = response.ok_or_else(|| io::Error::other("it does not answer"))?;
+        match response.status() {
+            StatusCode::OK => Ok(response.into_body()),
+            StatusCode::NOT_FOUND => Err(io::Error::other("it runs etcd or an older release")),
+            _ => Err(io::Error::other(format!(
+                "{:.200}",
+                String::from_utf8_lossy(response.body()).trim_end()
+            ))),
+        }
+    }
+
+    fn has_token(&self, token: &[u8]) -> bool {
+        aws_lc_rs::constant_time::verify_slices_are_equal(self.token.as_bytes(), token).is_ok()
+    }
+}
+
+/// The copies that this member gives, at most one for each other member.
+#[derive(Debug, Default)]
+pub(super) struct Copies(Mutex<BTreeMap<u64, Arc<Transfer>>>);
+
+#[derive(Debug)]
+struct Transfer {
+    token: String,
+    /// The offset of the next part, and the parts.
+    rest: Mutex<(u64, mpsc::Receiver<Result<Bytes, Error>>)>,
+}
+
+impl Copies {
+    pub(super) async fn answer_begin(&self, member: &Member, body: &[u8]) -> HttpResponse {
+        let Ok(request) = CopyRequest::decode(body) else { return malformed() };
+        if !member.gives_copies {
+            return HttpResponse::error(412, "it has RAFTWIRE_MEND=false");
+        }
+        let freeze = async {
+            if call_back(member, &request).await.is_none() {
+                return Ok(None);
+            }
+            // After the read, the copy has each entry that the damaged member knows to be committed.
+            member.read().await?;
+            member.check_sound()?;
+            member.wait_for_store(|store| Some(store.freeze())).await
+        };
+        let frozen = match in_time(freeze).await {
+            Ok(Some(frozen)) => frozen,
+            Ok(None) => {
+                return HttpResponse::error(
+                    412,
+                    "the address of the member has not confirmed the request",
+                );
+            }
+            Err(error) => return HttpResponse::error(500, &error.to_string()),
+        };
+        let (revision, (sender, parts)) = (frozen.revision(), mpsc::channel(1));
+        info!(peer = %MemberId(request.member), revision, "sending a copy of the database");
+        let rate = member.config.upkeep.snapshot_rate();
+        tokio::spawn(async move {
+            if let Err(error) = read_parts(frozen, rate, &sender).await {
+                let _ = sender.send_timeout(Err(error), IDLE_TIME_MAX).await;
+            }
+        });
+        let (mut copies, members) = (self.0.lock().await, member.cluster().others(member.id));
+        copies.retain(|id, _| members.contains_key(&MemberId(*id)));
+        let copy = Transfer { token: request.token, rest: Mutex::new((0, parts)) };
+        copies.insert(request.member, Arc::new(copy));
+        HttpResponse::new(200, revision.encode_to_vec())
+    }
+
+    pub(super) async fn answer_part(&self, body: &[u8]) -> HttpResponse {
+        let Ok(request) = CopyRequest::decode(body) else { return malformed() };
+        let unknown = || HttpResponse::error(412, "the copy has ended, or a part was lost");
+        let copy = self.0.lock().await.get(&request.member).cloned();
+        let Some(copy) = copy.filter(|it| request.has_token(it.token.as_bytes())) else {
+            return unknown();
+        };
+        let (offset, parts) = &mut *copy.rest.lock().await;
+        if *offset != request.offset {
+            return unknown();
+        }
+        match in_time(async { parts.recv().await.transpose() }).await {
+            Ok(Some(part)) => {
+                *offset += part.len() as u64;
+                HttpResponse::new(200, part)
+            }
+            Ok(None) => unknown(),
+            // The part is not ready yet, so the member asks again.
+            Err(Error::Timeout) => HttpResponse::new(202, ""),
+            Err(error) => HttpResponse::error(500, &error.to_string()),
+        }
+    }
+}
+
+/// Asks the member's own address whether the request is from there.
+async fn call_back(member: &Member, request: &CopyRequest) -> Option<()> {
+    let urls = member.cluster().peer_urls(MemberId(request.member));
+    let call = Request::get(MENDING).header(TOKEN, &request.token).body(Bytes::new()).ok()?;
+    let response = PeerClient::of(member).ask_any(&urls, &call).await?;
+    (response.status() == StatusCode::OK && response.body() == CONFIRMED).then_some(())
+}
+
+/// Reads a copy at no more than `rate` bytes a second. Ends after the empty part, or if nobody takes the parts.
+async fn read_parts(
+    frozen: Frozen,
+    rate: Option<u64>,
+    parts: &mpsc::Sender<Result<Bytes, Error>>,
+) -> Result<(), Error> {
+    let (mut file, _) =
+        run_blocking(move || frozen.reader("a copy for a damaged member")).await??;
+    let part_time = Duration::from_micros(rate.map_or(0, |rate| PART_BYTES * 1_000_000 / rate));
+    loop {
+        let (pause, mut part) = (sleep(part_time), Vec::new());
+        let read =
+            move || file.by_ref().take(PART_BYTES).read_to_end(&mut part).map(|_| (file, part));
+        (file, part) =
+            run_blocking(read).await?.map_err(|it| Error::Database { cause: it.to_string() })?;
+        let is_last = part.is_empty();
+        if parts.send_timeout(Ok(part.into()), IDLE_TIME_MAX).await.is_err() || is_last {
+            return Ok(());
+        }
+        pause.await;
+    }
+}

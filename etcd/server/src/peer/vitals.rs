@@ -1,0 +1,88 @@
+//! Tells and asks how healthy a member is. A healthy cluster never asks, except during a storm of expired leases.
+
+use super::others::Others;
+use super::protocol::VITALS;
+use crate::member::Member;
+use bytes::Bytes;
+use hyper::{Request, Response, StatusCode};
+use prost::Message;
+use raftwire::MemberId;
+use std::time::Duration;
+
+/// A member whose disk operation has waited this long may be about to hang, so it does not count as well.
+const WAIT_MAX: Duration = Duration::from_millis(500);
+/// A member has half an election timeout to answer, but at least this time.
+const ANSWER_TIME_MIN: Duration = Duration::from_millis(500);
+
+/// The body of a response from [`VITALS`].
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub(crate) struct Vitals {
+    /// The member is not damaged, and its disk does not hang. It may be slow.
+    #[prost(bool, tag = "1")]
+    pub(crate) is_well: bool,
+    /// A high estimate of the log's next sync. It is missing if the member has not written of late.
+    #[prost(uint64, optional, tag = "2")]
+    pub(crate) sync_us: Option<u64>,
+    /// Whether a damaged member may fetch a copy of the database.
+    #[prost(bool, tag = "3")]
+    pub(crate) gives_copies: bool,
+}
+
+/// What another member has said about its health.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Report {
+    Known(Vitals),
+    /// The member answers, but runs etcd or an older release.
+    Lacking,
+    Silent,
+}
+
+impl Vitals {
+    pub(super) fn of(member: &Member) -> Self {
+        let disk = &member.health.disk;
+        Self {
+            is_well: member.check_sound().is_ok() && disk.waits().any < WAIT_MAX,
+            sync_us: disk.syncs().and_then(|it| it.high_estimate().as_micros().try_into().ok()),
+            gives_copies: member.gives_copies,
+        }
+    }
+}
+
+impl Report {
+    /// Returns the vitals of a member that is known to be well.
+    pub(crate) const fn well(self) -> Option<Vitals> {
+        match self {
+            Self::Known(vitals) if vitals.is_well => Some(vitals),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn may_be_well(self) -> bool {
+        self == Self::Lacking || self.well().is_some()
+    }
+}
+
+impl Others {
+    /// Returns the report of each other member.
+    pub(crate) async fn reports(&self) -> Vec<(MemberId, Report)> {
+        let (peers, config) = (self.peers(), self.member.server.node.config());
+        let read = |id, response: Response<Bytes>| match response.status() {
+            StatusCode::NOT_FOUND => Some(Report::Lacking),
+            StatusCode::OK if peers.is_from(id, &response) => {
+                Vitals::decode(response.into_body()).ok().map(Report::Known)
+            }
+            _ => None,
+        };
+        let time_max = (config.election_timeout() / 2).max(ANSWER_TIME_MIN);
+        let answers = peers.ask(Request::get(VITALS).body(Bytes::new()), time_max).await;
+        let report = |id, it: Option<_>| it.and_then(|it| read(id, it)).unwrap_or(Report::Silent);
+        answers.into_iter().map(|(id, response)| (id, report(id, response))).collect()
+    }
+
+    /// Returns the report of each other voter, and the size of a quorum.
+    pub(crate) async fn reports_of_voters(&self) -> (Vec<(MemberId, Report)>, usize) {
+        let (mut reports, voters) = (self.reports().await, self.member.status().voters);
+        reports.retain(|(id, _)| voters.contains(&id.0));
+        (reports, voters.len() / 2 + 1)
+    }
+}

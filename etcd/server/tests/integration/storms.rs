@@ -1,0 +1,103 @@
+//! Measures puts beside many leases that end together, and beside a watcher that is far behind.
+//!
+//! These are benchmarks. `RAFTWIRE_SERVER` should name a release build.
+
+#![allow(clippy::disallowed_methods, reason = "the tests measure times")]
+
+use crate::support::{Cluster, put_request, range_request, wait};
+use futures_util::future::join_all;
+use raftwire_etcd::messages::{WatchOperation, WatchRequest};
+use raftwire_memberkit::client::Client;
+use raftwire_mvcc::messages::{PutRequest, RangeRequest, WatchCreateRequest, WatchResponse};
+use std::time::{Duration, Instant};
+use tokio::time::sleep;
+use tonic::Streaming;
+
+const LEASES: i64 = 100_000;
+const REVISIONS: i64 = 1_000_000;
+
+/// Makes a call for each number from 1 to `count`, many at a time.
+async fn fill(count: i64, call: impl AsyncFn(i64)) {
+    join_all((1..=256).map(async |first| {
+        for number in (first..=count).step_by(256) {
+            call(number).await;
+        }
+    }))
+    .await;
+}
+
+/// Puts about 500 times a second until `work` ends. Prints the percentiles, and returns how long the work took.
+async fn beside_puts(what: &str, client: &Client, work: impl Future) -> Duration {
+    let (begin, mut times) = (Instant::now(), Vec::new());
+    let put = async {
+        loop {
+            let begin = Instant::now();
+            client.set("probe", vec![0; 256]).await.unwrap();
+            times.push(begin.elapsed());
+            sleep(Duration::from_millis(1)).await;
+        }
+    };
+    tokio::select! {
+        () = put => {}
+        _ = work => {}
+    }
+    times.sort_unstable();
+    let ([p50, p99], took) = ([50, 99].map(|it| times[times.len() * it / 100]), begin.elapsed());
+    println!("{what}: {took:.2?}, {} puts, p50 {p50:.2?}, p99 {p99:.2?}", times.len());
+    took
+}
+
+#[test]
+#[ignore = "it is a benchmark"]
+fn leases_that_end_together() {
+    let cluster = Cluster::start(&[]);
+    cluster.lead(1);
+    let client = cluster[2].client();
+    wait(fill(LEASES, async |lease| {
+        client.grant(lease, 30).await.unwrap();
+        client.put(PutRequest { lease, ..put_request(format!("l{lease:06}"), "") }).await.unwrap();
+    }));
+    // A new leader starts the times of all leases at once. They end in the order of their ids.
+    cluster.lead(2);
+    let end_of = async |lease: i64| {
+        while client.read(range_request(format!("l{lease:06}"), "")).await.unwrap().count > 0 {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    wait(async {
+        sleep(Duration::from_secs(20)).await;
+        beside_puts("before", &client, end_of(1)).await;
+        let took = beside_puts("the leases end", &client, end_of(LEASES)).await;
+        let left = client.read(RangeRequest { count_only: true, ..range_request("l", "m") }).await;
+        assert!(left.unwrap().count == 0 && took < Duration::from_secs(5));
+    });
+}
+
+#[test]
+#[ignore = "it is a benchmark"]
+fn a_watcher_that_is_far_behind() {
+    let cluster = Cluster::start(&[]);
+    let [client, watcher] = [cluster.leader(); 2].map(|it| cluster[it].client());
+    // Few changes are for the watcher. Otherwise this process would delay its own puts.
+    let key = |number| format!("{}{}", if number % 100 == 0 { "w" } else { "x" }, number % 1000);
+    wait(async {
+        fill(REVISIONS, async |it| client.set(key(it), vec![0; 100]).await.map(drop).unwrap())
+            .await;
+        sleep(Duration::from_secs(2)).await;
+        beside_puts("before", &client, sleep(Duration::from_secs(5))).await;
+        let (key, range_end) = ("w".into(), "x".into());
+        let create = WatchCreateRequest { key, range_end, start_revision: 1, ..Default::default() };
+        let request = WatchRequest { operation: Some(WatchOperation::Create(create)) };
+        beside_puts("the watcher catches up", &client, async {
+            let mut watch: Streaming<WatchResponse> =
+                watcher.open("Watch/Watch", vec![request]).await;
+            let mut missing = usize::try_from(REVISIONS / 100).unwrap();
+            while missing > 0 {
+                let response = watch.message().await.unwrap().unwrap();
+                assert!(!response.canceled && response.events.len() <= missing);
+                missing -= response.events.len();
+            }
+        })
+        .await;
+    });
+}

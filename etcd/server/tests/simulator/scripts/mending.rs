@@ -1,0 +1,135 @@
+//! A member replaces its damaged database with a copy from a healthy member, but only where that is safe.
+
+use super::calls::{exists, put, status};
+use super::damage::{RIGHT, WRONG, flip, restart_with_wrong_value, run};
+use super::failover::under_load;
+use super::{await_words, roles, run_seeds};
+use crate::cluster::events::{HARMED, await_incident};
+use crate::cluster::{Client, Cluster, DATABASE, Host};
+use crate::machine::drive::Area;
+use crate::machine::ms;
+use crate::scenario::ending::stop_and_compare;
+use crate::scenario::operator::{await_health, await_service};
+use crate::scenario::outages::crash_at;
+use raftwire_etcd::world::Incident;
+use raftwire_testkit::Disk;
+use std::path::Path;
+use tokio::time::sleep;
+
+const SNAPSHOTS: &str = "--snapshot-count=20 --snapshot-catchup-entries=10";
+
+fn file_has(host: &Host, suffix: &str, text: &str) -> bool {
+    let bytes = host.drive.disk().contents(Path::new(&format!("{DATABASE}{suffix}")));
+    bytes.unwrap_or_default().windows(text.len()).any(|it| it == text.as_bytes())
+}
+
+/// Waits until the member serves again. From then on, all checks for healthy members apply to it.
+async fn await_mended(cluster: &'static Cluster, host: &Host) {
+    while !file_has(host, ".damaged", WRONG) {
+        sleep(ms(100)).await;
+    }
+    await_service(cluster, host).await;
+    HARMED.with(|hosts| hosts.remove(&host.number));
+    assert!(file_has(host, "", RIGHT) && !file_has(host, "", WRONG));
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_member_mends_itself_under_load_and_keeps_its_id() {
+    run_seeds(6, |case| {
+        run(3, if case.seed % 2 == 0 { SNAPSHOTS } else { "" }, async |cluster| {
+            let (host, others) = roles(cluster);
+            let id = status(cluster, host).await.header.unwrap().member_id;
+            match case.seed % 3 {
+                0 => flip(host),
+                1 => restart_with_wrong_value(host),
+                _ => {
+                    host.kill();
+                    flip(host);
+                }
+            }
+            // A mended member must need no supervisor.
+            sleep(ms(10)).await;
+            let _no_restart = host.hold();
+            Box::pin(under_load(cluster, &others[..1], Box::pin(await_mended(cluster, host))))
+                .await;
+            await_incident(host.number, Incident::Mended).await;
+            assert_eq!(status(cluster, host).await.header.unwrap().member_id, id);
+            Box::pin(stop_and_compare(cluster)).await;
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_damaged_member_keeps_voting_without_a_healthy_majority_and_mends_only_once() {
+    run_seeds(2, |_| {
+        run(3, "", async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let (host, client) = (followers[0], &mut Client::at(cluster, leader.number));
+            let held = followers[1].take_down();
+            flip(host);
+            await_words(host.number, "the healthy members are no majority").await;
+            put(client, "acknowledged", 0).await.unwrap();
+            drop(held);
+            Box::pin(await_mended(cluster, host)).await;
+            assert!(exists(&mut Client::at(cluster, host.number), "acknowledged").await);
+
+            flip(host);
+            await_words(host.number, "it has done so before").await;
+            host.drive.disk().remove(Path::new(&format!("{DATABASE}.damaged"))).unwrap();
+            Box::pin(await_mended(cluster, host)).await;
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_member_takes_no_copy_that_the_majority_does_not_confirm() {
+    run_seeds(2, |_| {
+        run(3, "", async |cluster| {
+            let hosts = cluster.hosts();
+            hosts[0].kill();
+            flip(hosts[0]);
+            restart_with_wrong_value(hosts[1]);
+            await_words(1, "no majority has confirmed its hash").await;
+            assert!(file_has(hosts[0], "", WRONG) && !file_has(hosts[0], ".damaged", WRONG));
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_member_whose_log_has_lost_entries_does_not_mend_itself() {
+    run_seeds(1, |_| {
+        run(3, "", async |cluster| {
+            let host = cluster.any_host();
+            host.kill();
+            flip(host);
+            let disk = host.drive.disk();
+            let log = disk.files().into_iter().find(|it| it.extension() == Some("wal".as_ref()));
+            disk.open(&log.unwrap()).unwrap().truncate(8192).unwrap();
+            await_words(host.number, "remove this member from the cluster").await;
+            sleep(ms(10_000)).await;
+            assert!(file_has(host, "", WRONG) && !file_has(host, ".damaged", WRONG));
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_loss_of_power_at_any_step_only_delays_the_mending() {
+    // The start and the mending together change fewer names than this.
+    const STEPS: u32 = 26;
+    run_seeds(STEPS.into(), |case| {
+        run(3, "--snapshot-count=3", async |cluster| {
+            let (host, step) = (cluster.any_host(), u32::try_from(case.seed).unwrap() % STEPS);
+            host.kill();
+            flip(host);
+            crash_at(host, (Area::Names, step), false, ms(100)).await;
+            assert!(step + 1 < STEPS || file_has(host, "", RIGHT), "the mending has more steps");
+            Box::pin(await_mended(cluster, host)).await;
+            await_health(cluster).await;
+        });
+    });
+}

@@ -1,0 +1,295 @@
+//! A member with a slow, hung or full disk steps aside and comes back. Nobody steps aside without a healthier member.
+
+use super::calls::{assert_refused, exists, grant, put, renew, status, write};
+use super::failover::under_load;
+use super::memory::flood;
+use super::{assert_of_runs, await_words, roles, run_seeds};
+use crate::clients::keys::plain_put;
+use crate::cluster::events::{ELECTED, await_incident};
+use crate::cluster::{Client, Cluster, Host, http, until, within};
+use crate::machine::counts::Counted;
+use crate::machine::drive::Area;
+use crate::machine::{ms, network, one_in, one_of, up_to};
+use crate::plan::Plan;
+use crate::reach::Seen;
+use crate::runner::variable;
+use crate::scenario::operator::{self, await_health, await_service, move_leader};
+use crate::scenario::outages::hang;
+use crate::scenario::{with_cluster, with_judges};
+use raftwire_etcd::messages::{HealthCheckRequest, HealthCheckResponse, ServingStatus};
+use raftwire_etcd::world::Incident;
+use std::time::Duration;
+use tokio::time::sleep;
+
+const SEEDS: u64 = 3;
+/// Within this time, a member must act on a sickness.
+const GOAL: Duration = ms(3000);
+const OFTEN: &str = "--backend-batch-interval=100ms";
+
+fn delay_syncs(hosts: &[&Host], delay: Duration) {
+    hosts.iter().for_each(|host| host.drive.0.with(|it| it.sync_delay = delay));
+}
+
+async fn passes(host: &Host, probe: &str) -> bool {
+    http::exchange(host.number, "GET", probe).await.unwrap().contains(" 200 OK")
+}
+
+async fn has_metric(host: &Host, line: &str) -> bool {
+    http::exchange(host.number, "GET", "/metrics").await.is_ok_and(|text| text.contains(line))
+}
+
+async fn has_cause(host: &Host, cause: &str) -> bool {
+    let value = u8::from(cause != "none");
+    has_metric(host, &format!("raftwire_member_sick{{cause=\"{cause}\"}} {value}")).await
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_slow_leader_hands_over_to_a_fast_member_and_no_call_fails() {
+    run_seeds(SEEDS, |case| {
+        let plan =
+            Plan { sync_time: ms(1) / 10, ..Plan::quiet(if case.seed % 3 == 1 { 5 } else { 3 }) };
+        with_judges(plan, async |cluster| {
+            let (leader, mut fast) = roles(cluster);
+            let slow = [&[leader], &fast.split_off(fast.len().min(3))[..]].concat();
+            let all = cluster.hosts();
+            let effect = under_load(cluster, &all, async {
+                delay_syncs(&slow, ms(one_of(&[80, 300, 300])));
+                sleep(GOAL - ms(200)).await;
+                let after = under_load(cluster, &fast, sleep(ms(1000))).await;
+                assert!(after.slowest_request < ms(20), "{after:?}");
+                assert!(has_cause(leader, "slow_log").await && passes(leader, "/readyz").await);
+                delay_syncs(&slow, Duration::ZERO);
+                until(GOAL, "to be well", async || has_cause(leader, "none").await).await;
+            });
+            assert_eq!(Box::pin(effect).await.new_terms, 1);
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn nobody_steps_aside_while_all_disks_are_sick_or_after_a_few_slow_syncs() {
+    run_seeds(SEEDS, |_| {
+        with_cluster(Plan::quiet(3).with_flags(OFTEN), async |cluster| {
+            let (all, (leader, _)) = (cluster.hosts(), roles(cluster));
+            let effect = under_load(cluster, &all, async {
+                for _ in 0..3 {
+                    delay_syncs(&[leader], ms(300));
+                    sleep(ms(900)).await;
+                    delay_syncs(&[leader], Duration::ZERO);
+                    sleep(ms(600)).await;
+                }
+                // The others are faster, but not clearly.
+                delay_syncs(&all, ms(100));
+                delay_syncs(&[leader], ms(300));
+                sleep(ms(15_000)).await;
+                assert!(has_cause(leader, "slow_log").await);
+                delay_syncs(&all, Duration::ZERO);
+                sleep(ms(1000)).await;
+                all.iter().for_each(|host| hang(host, Area::State, ms(4000)));
+                sleep(ms(3500)).await;
+                assert!(has_cause(leader, "hung_database").await);
+                sleep(ms(1500)).await;
+            });
+            assert_eq!(Box::pin(effect).await.new_terms, 0);
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_leader_whose_database_hangs_hands_over_and_loses_no_lease() {
+    run_seeds(SEEDS, |_| {
+        with_cluster(Plan::quiet(3).with_flags(OFTEN), async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let [old, other] = &mut [leader, followers[0]].map(|it| Client::at(cluster, it.number));
+            grant(other, 1, 3).await;
+            let keep_alive = async {
+                for _ in 0..24 {
+                    assert_eq!(renew(other, 1).await.unwrap(), 3);
+                    sleep(ms(500)).await;
+                }
+            };
+            let fault = async {
+                hang(leader, Area::State, ms(10_000));
+                put(old, "leased", 1).await.unwrap();
+                within(GOAL, "for another leader", ELECTED.notified()).await;
+                // The member still applies entries, so its clients stay for now.
+                write(old).await.unwrap();
+                sleep(ms(6000)).await;
+                assert_refused(write(old).await, "disk of this member hangs");
+                assert!(!passes(leader, "/livez").await);
+            };
+            tokio::join!(Box::pin(keep_alive), Box::pin(fault));
+            assert!(exists(old, "leased").await && passes(leader, "/livez").await);
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_leader_that_cannot_apply_entries_sends_its_clients_away() {
+    run_seeds(1, |_| {
+        let plan = Plan {
+            value_bytes_max: 1 << 20,
+            segment_bytes: 8 << 20,
+            window_bytes: 8 << 20,
+            memory_mib_max: 400,
+            ..Plan::quiet(3)
+        };
+        with_cluster(plan, async |cluster| {
+            let (leader, followers) = roles(cluster);
+            hang(leader, Area::State, ms(6000));
+            tokio::join!(flood(cluster, followers[0], 9, 8, true), sleep(GOAL));
+            assert_refused(write(&mut Client::at(cluster, leader.number)).await, "hangs");
+            assert!(!passes(leader, "/readyz").await && roles(cluster).0.number != leader.number);
+            await_health(cluster).await;
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_member_whose_log_hangs_sends_its_clients_away_and_comes_back() {
+    run_seeds(SEEDS, |case| {
+        with_cluster(Plan::quiet(3), async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let host = if case.seed % 2 == 0 { leader } else { followers[0] };
+            let client = &mut Client { patience: ms(9000), ..Client::at(cluster, host.number) };
+            let connection = client.connect().await.unwrap();
+            let mut watch = connection.watch_key("none").await;
+            let request = HealthCheckRequest::default();
+            let mut health =
+                connection.stream("grpc.health.v1.Health/Watch", &request).await.unwrap();
+            sleep(up_to(ms(1000))).await;
+            hang(host, Area::Log, ms(5000));
+            let refusals = async {
+                assert_refused(write(client).await, "timed out");
+                assert_refused(watch.next::<()>().await, "hangs");
+                assert_refused(write(client).await, "hangs");
+                assert!(!passes(host, "/readyz").await && passes(host, "/livez").await);
+                assert_eq!(status(cluster, host).await.leader, 0);
+                assert!(has_metric(host, "is_leader 0").await && has_cause(host, "hung_log").await);
+            };
+            within(GOAL, "to send the clients away", Box::pin(refusals)).await;
+            for expected in
+                [ServingStatus::Serving, ServingStatus::NotServing, ServingStatus::Serving]
+            {
+                let told = within(ms(4000), "for the health", health.next::<HealthCheckResponse>());
+                assert_eq!(told.await.unwrap().unwrap().status(), expected);
+            }
+            write(client).await.unwrap();
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn calls_wait_for_a_hung_log_if_no_other_member_can_serve_them() {
+    run_seeds(SEEDS, |case| {
+        with_cluster(Plan::quiet(u8::try_from(1 + case.seed % 3).unwrap()), async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let _held = followers.get(1).map(|it| it.take_down());
+            hang(leader, Area::Log, ms(4000));
+            let client = &mut Client { patience: ms(9000), ..Client::at(cluster, leader.number) };
+            let (written, ()) = tokio::join!(write(client), async {
+                sleep(GOAL).await;
+                assert!(!passes(leader, "/readyz").await);
+            });
+            written.unwrap();
+        });
+    });
+}
+
+/// Fills an area of the disk, and writes at `writer` until the member waits for room.
+async fn fill(cluster: &'static Cluster, host: &Host, area: Area, writer: &Host) {
+    host.drive.0.with(|it| it.full = Some(area));
+    let mut client = Client::at(cluster, writer.number);
+    let is_full = async || {
+        put(&mut client, &format!("{:9000}", cluster.unique()), 0).await.unwrap();
+        has_cause(host, "full_disk").await
+    };
+    until(ms(20_000), "for a full disk", is_full).await;
+    await_incident(host.number, Incident::AwaitsRoom).await;
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_leader_with_a_full_disk_steps_aside_and_returns_when_there_is_room() {
+    run_seeds(SEEDS, |_| {
+        with_judges(Plan::quiet(3).with_flags(OFTEN), async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let _no_restart = leader.hold();
+            for area in [Area::Log, Area::State, Area::Names] {
+                move_leader(cluster, leader.number).await.unwrap();
+                let filled = Box::pin(fill(cluster, leader, area, followers[0]));
+                let effect = Box::pin(under_load(cluster, &followers, filled)).await;
+                assert!(effect.slowest_request < ms(500), "{effect:?}");
+                sleep(ms(5000)).await;
+                assert!(!passes(leader, "/readyz").await && passes(leader, "/livez").await);
+                leader.drive.0.with(|it| it.full = None);
+                within(GOAL, "to come back", await_service(cluster, leader)).await;
+            }
+            await_words(leader.number, "The disk is full").await;
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_forced_member_keeps_its_new_peers_after_a_full_disk_and_stops_on_a_signal() {
+    run_seeds(1, |_| {
+        with_cluster(Plan::quiet(1).with_flags("--force-new-cluster"), async |cluster| {
+            for _ in 0..2 {
+                Box::pin(operator::add(cluster)).await;
+            }
+            let hosts = cluster.hosts();
+            let _no_restart = hosts[0].hold();
+            Box::pin(fill(cluster, hosts[0], Area::Log, hosts[1])).await;
+            hosts[0].drive.0.with(|it| it.full = None);
+            await_health(cluster).await;
+            assert_eq!(operator::list(&mut Client::at(cluster, 1), true).await.unwrap().len(), 3);
+            Box::pin(fill(cluster, hosts[0], Area::Log, hosts[1])).await;
+            assert!(hosts[0].stop(ms(100)).await);
+        });
+    });
+}
+
+/// `RAFTWIRE_MINUTES` is the simulated time. A run takes an hour at most.
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn jitter_and_slow_disks_cause_no_election_except_for_a_few_handovers() {
+    let minutes = || variable("RAFTWIRE_MINUTES").unwrap_or(6);
+    let runs = run_seeds(minutes().div_ceil(60), move |_| {
+        with_cluster(Plan::quiet(3), async |cluster| {
+            let write_on = async {
+                let client = &mut Client { patience: ms(8000), ..Client::new(cluster) };
+                loop {
+                    client.command("KV/Put", &plain_put("key", "")).await.unwrap();
+                    sleep(up_to(ms(1000))).await;
+                }
+            };
+            let disturb = async {
+                loop {
+                    for host in cluster.hosts() {
+                        network::with(|it| it.delays.insert(host.number, up_to(ms(60))));
+                        delay_syncs(&[host], up_to(ms(if one_in(3) { 400 } else { 20 })));
+                    }
+                    sleep(up_to(ms(20_000))).await;
+                }
+            };
+            tokio::select! {
+                () = Box::pin(write_on) => {}
+                () = disturb => {}
+                () = sleep(ms(60_000 * minutes().min(60))) => {}
+            }
+        });
+    });
+    let sum = |seen: Seen| runs.iter().filter_map(|it| it.get(seen.name())).sum::<u64>();
+    let (elections, handovers) = (sum(Seen::Election) - runs.len() as u64, sum(Seen::StepAside));
+    println!("{elections} elections, {handovers} handovers of sick leaders");
+    assert_of_runs(elections <= handovers, "there were other elections");
+    // The pause of each member doubles, so it hands over at most nine times in its first hour.
+    assert_of_runs((1..=27 * runs.len() as u64).contains(&handovers), "none or too many handovers");
+}
