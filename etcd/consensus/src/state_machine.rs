@@ -132,6 +132,12 @@ pub trait StateMachine: Send + Sync + 'static {
         waits.has_ticked.then_some(Duration::ZERO)
     }
 
+    /// Returns whether the member must keep its log, and so writes no snapshot of its own for now.
+    #[doc(hidden)]
+    fn keeps_log(&self) -> bool {
+        false
+    }
+
     /// Returns the current state, for followers that are far behind.
     ///
     /// The member's own thread calls this method, so it must be fast.

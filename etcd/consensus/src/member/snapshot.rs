@@ -197,6 +197,7 @@ impl<S: StateMachine> Member<S> {
     fn is_save_due(&self) -> bool {
         let entries = self.applied.index.saturating_sub(self.snapshot.index);
         self.snapshot_schedule.is_due(entries, self.config.snapshot_entries)
+            && !self.machine.keeps_log()
     }
 
     pub(super) fn finish_commit_job(&mut self) {

@@ -8,7 +8,7 @@ use std::time::Duration;
 /// How many leases expire in a second at most after an election.
 ///
 /// Otherwise all leases of a large cluster could expire together, and each needs an entry in the log.
-const EXPIRIES_PER_SECOND: u32 = 25_000;
+const EXPIRIES_PER_SECOND: u32 = 750;
 
 /// How long to wait for the revocation of an expired lease before it is reported again.
 const RETRY_AFTER: Duration = Duration::from_secs(3);
@@ -201,8 +201,8 @@ mod tests {
 
     #[test]
     fn spreads_leases_after_an_election() {
-        let mut clock = start((0..60_000).map(|id| (10, id)).collect(), SECOND);
-        let expired = (11..14).map(|second| clock.expired(second * SECOND, 99_999).len());
-        assert_eq!(expired.collect::<Vec<_>>(), [1, 25_000, 25_000]);
+        let mut clock = start((0..3000).map(|id| (10, id)).collect(), SECOND);
+        let expired = (11..14).map(|second| clock.expired(second * SECOND, 9999).len());
+        assert_eq!(expired.collect::<Vec<_>>(), [1, 750, 750]);
     }
 }

@@ -169,11 +169,7 @@ impl DataDir {
                 last + 1
             )));
         }
-        // If the log does not begin with the first entry, a snapshot file must cover the missing entries.
-        let lacks_up_to = if log.last < newest { newest } else { log.first.saturating_sub(1) };
-        if from < lacks_up_to {
-            return Err(NodeError::NoSnapshot);
-        }
+        log.check_continues(&snapshot)?;
         match log.refused.iter().find(|(index, _)| *index > from) {
             Some((index, why)) => Err(refuse(why, format!("entry {index} of the log"))),
             None => Ok(Some(Contents {

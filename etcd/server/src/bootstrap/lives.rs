@@ -92,9 +92,9 @@ fn run(config: &mut Config) -> Result<(), StartError> {
     let (mut process, mut room) = (Process::default(), Room::default());
     loop {
         let watch = Arc::default();
-        let error = match start::run(config, &watch, &mut process) {
+        let mut error = match start::run(config, &watch, &mut process) {
             Err(error @ StartError::Damaged { .. }) => error,
-            // An operator who starts a member on a full disk gets the error at once.
+            // If the member cannot even open its files at the first start, the operator gets the error at once.
             Err(error @ StartError::Full { .. }) if process.has_started => error,
             ended => return ended,
         };
@@ -105,7 +105,7 @@ fn run(config: &mut Config) -> Result<(), StartError> {
         let is_stopping = threads.handle.block_on(async {
             tokio::select! {
                 _ = process.stop_request(config)? => Ok(true),
-                cured = cure(config, &error, &watch, &mut room) => cured.map(|()| false).ok_or(error),
+                cured = cure(config, &mut error, &watch, &mut room) => cured.map(|()| false).ok_or(error),
             }
         })?;
         if is_stopping {
@@ -120,7 +120,7 @@ fn run(config: &mut Config) -> Result<(), StartError> {
 /// Removes the cause of an error. If that fails, logs why and returns `None`.
 async fn cure(
     config: &Config,
-    error: &StartError,
+    error: &mut StartError,
     watch: &Arc<DiskWatch>,
     room: &mut Room,
 ) -> Option<()> {
@@ -132,14 +132,14 @@ async fn cure(
     });
     closed.await.inspect_err(|_| warn!("the member has not closed its files in time")).ok()?;
     match error {
-        StartError::Damaged { cause, .. } => {
+        StartError::Damaged { cause, copy, .. } => {
             warn!(cause = Sickness::Damaged.name(), "this member is sick: {cause}");
-            Box::pin(mend::run(config)).await.inspect_err(mend::MendError::log).ok()
+            Box::pin(mend::run(config, copy.take())).await.inspect_err(mend::MendError::log).ok()
         }
         StartError::Full { cause, .. } => {
             error!(
                 cause = Sickness::FullDisk.name(),
-                "this member is sick: {cause}. The disk is full. Make room without touching the \
+                "this member is sick: {cause}. The disk is full. Make room for 70 MB without touching the \
                 data directory. The member then starts again by itself"
             );
             config.world.observe(Incident::AwaitsRoom);

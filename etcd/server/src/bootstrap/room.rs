@@ -30,7 +30,7 @@ pub(super) struct Room {
 }
 
 impl Room {
-    /// Answers probes until there is room for a segment of the log, and for a commit.
+    /// Answers probes until a start is worth a try.
     pub(super) async fn wait(&mut self, config: &Config) -> io::Result<()> {
         // The followers replace their leader at once if its port refuses connections.
         let ports = Ports::open_for_clients(config).map_err(io::Error::other)?;
@@ -39,7 +39,10 @@ impl Room {
         let pause = recent.map_or(PERIOD, |(_, pause)| (2 * pause).min(PAUSE_MAX));
         sleep(pause).await;
         let (wal, snap) = (wal_dir(config), config.data_dir().join("member/snap"));
-        while config.world.free_bytes(&wal)? < SEGMENT_BYTES + COMMIT_BYTES
+        let begin = Instant::now();
+        // A small disk may never have room for another segment, and the member may not need one for long.
+        let for_log = || if begin.elapsed() + pause < PAUSE_MAX { SEGMENT_BYTES } else { 0 };
+        while config.world.free_bytes(&wal)? < for_log() + COMMIT_BYTES
             || config.world.free_bytes(&snap)? < COMMIT_BYTES
         {
             sleep(PERIOD).await;

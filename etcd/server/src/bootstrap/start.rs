@@ -50,7 +50,7 @@ pub(super) enum StartError {
     Node(String),
     /// The same for a damaged database, which the member may be able to mend. `cause` lacks the advice.
     #[error("{text}")]
-    Damaged { text: String, cause: String },
+    Damaged { text: String, cause: String, copy: Option<mend::Staged> },
     /// The same for a full disk.
     #[error("{text}")]
     Full { text: String, cause: String },
@@ -68,7 +68,7 @@ impl StartError {
             (NodeError::OpenState(error) | NodeError::State(error), _)
                 if error.kind() == ErrorKind::InvalidData && is_about(database, error) =>
             {
-                Self::Damaged { text, cause: error.to_string() }
+                Self::Damaged { text, cause: error.to_string(), copy: None }
             }
             _ => Self::Node(text),
         }
@@ -132,9 +132,12 @@ pub(super) fn run(
         tokio::select! {
             failed = serve(config, &assembly, &mut ports) => failed,
             _ = stop_request => stop(config, &assembly).await,
-            damage = mend::await_chance(config, &assembly) => {
+            copy = mend::await_copy(config, &assembly) => {
                 stop_in_time(&assembly).await?;
-                Err(StartError::of_member(&NodeError::State(damage), &assembly.member))
+                let cause = "the database is damaged";
+                let error = NodeError::State(io::Error::new(ErrorKind::InvalidData, cause));
+                let text = with_advice(&error, Some(false));
+                Err(StartError::Damaged { text, cause: cause.to_owned(), copy: Some(copy) })
             }
             ended = node.ended() => {
                 // As in etcd, a removal is no failure. Otherwise systemd would start the member again.

@@ -8,6 +8,7 @@ use crate::state::v2_members;
 use raftwire::MemberId;
 use raftwire::raftpb::{ConfChange, ConfChangeType, Entry, EntryType, HardState, Snapshot, Wire};
 use raftwire::transport::PeerUrl;
+use raftwire_consensus::NodeError;
 use raftwire_consensus::json::MemberJson;
 use raftwire_storage::disk::Disk;
 use raftwire_storage::wal::{
@@ -146,6 +147,13 @@ impl Log {
             }
         }
         Some(voters.iter().eq([&MemberId(self.owner.member)]))
+    }
+
+    /// Fails if entries are missing between a snapshot file and the first entry of the log.
+    pub(super) fn check_continues(&self, snapshot: &Snapshot) -> Result<(), NodeError> {
+        let newest = self.snapshots.last().map_or(0, |record| record.index);
+        let lacks_up_to = if self.last < newest { newest } else { self.first.saturating_sub(1) };
+        if snapshot.metadata.index < lacks_up_to { Err(NodeError::NoSnapshot) } else { Ok(()) }
     }
 
     /// Returns the other members that the log or its newest snapshot names. Some may have left since.

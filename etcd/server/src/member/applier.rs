@@ -19,6 +19,7 @@ use std::any::Any;
 use std::fmt;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -51,6 +52,8 @@ pub struct Applier {
     pub(crate) compacting: Notify,
     /// Since when the next entry has been waiting for a commit, if it does.
     waiting_since: Mutex<Option<Instant>>,
+    /// Set while the member fetches another database, which will need the entries after it.
+    pub(crate) keeps_log: AtomicBool,
     /// The times of leases count from this moment.
     started: Instant,
     /// How long commits of the store take.
@@ -104,6 +107,7 @@ impl Applier {
             cleaning: Mutex::default(),
             compacting: Notify::new(),
             waiting_since: Mutex::default(),
+            keeps_log: AtomicBool::new(false),
             started,
             commit_seconds,
             slow_log: SlowLog::new(Duration::MAX),
@@ -279,6 +283,10 @@ impl StateMachine for Applier {
             self.compacting.notify_one();
         }
         Ok(())
+    }
+
+    fn keeps_log(&self) -> bool {
+        self.keeps_log.load(Ordering::SeqCst)
     }
 
     fn snapshot(&self) -> Frozen {

@@ -48,6 +48,8 @@ pub(crate) struct Member {
     pub(crate) health: Health,
     /// Whether a damaged member may fetch a copy of the database.
     pub(crate) gives_copies: bool,
+    /// The token with which this member asks for a copy.
+    pub(crate) copy_token: watch::Sender<Option<String>>,
     pub(crate) times: Times,
     /// Whether this member has read the times of leases for checkpoints that it has not applied yet.
     pub(crate) is_checkpointing: watch::Sender<bool>,
@@ -69,6 +71,7 @@ impl Member {
             damage: SetOnce::new(),
             health: Health::default(),
             gives_copies: false,
+            copy_token: watch::Sender::new(None),
             times: Times::new(),
             is_checkpointing: watch::Sender::new(false),
             world: Arc::new(OsWorld::default()),

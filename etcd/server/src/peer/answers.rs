@@ -1,10 +1,10 @@
 //! Answers the HTTP requests of other members, with the statuses, headers and texts of etcd.
 
-use super::copies::Copies;
+use super::copies::{Copies, answer_call_back};
 use super::protocol::{
-    CLUSTER_ID, COPY, COPY_PART, DOWNGRADE, HASH, KEEP_ALIVE, MEMBER_ID, MEMBERS, PROMOTABLE,
-    PROMOTE, RENEW_MANY, REVISION, RUNNING_HASH, TIME_TO_LIVE, VERSION, VERSION_AND_PATCH, VITALS,
-    in_time, malformed,
+    CLUSTER_ID, COPY, COPY_PART, DOWNGRADE, HASH, KEEP_ALIVE, MEMBER_ID, MEMBERS, MENDING,
+    PROMOTABLE, PROMOTE, RENEW_MANY, REVISION, RUNNING_HASH, TIME_TO_LIVE, VERSION,
+    VERSION_AND_PATCH, VITALS, in_time, malformed,
 };
 use super::vitals::Vitals;
 use super::{LeaderClient, PeerClient, lease_answers, versions};
@@ -86,6 +86,7 @@ async fn answer(member: &Arc<Member>, copies: &Copies, request: &HttpRequest) ->
             let response = HttpResponse::new(200, Vitals::of(member).encode_to_vec());
             with_member(member, with_cluster(member, response))
         }
+        ("GET", MENDING, _) => answer_call_back(member, request),
         ("POST", COPY, _) => copies.answer_begin(member, body).await,
         ("POST", COPY_PART, _) => copies.answer_part(body).await,
         ("POST", KEEP_ALIVE, _) => lease_answers::keep_alive(member, body).await,

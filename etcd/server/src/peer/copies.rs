@@ -18,7 +18,7 @@ use bytes::Bytes;
 use hyper::{Request, Response, StatusCode};
 use prost::Message;
 use raftwire::MemberId;
-use raftwire::transport::{HttpResponse, PeerUrl};
+use raftwire::transport::{HttpRequest, HttpResponse, PeerUrl};
 use raftwire_mvcc::Frozen;
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -42,7 +42,7 @@ pub(crate) struct CopyRequest {
     #[prost(uint64, tag = "1")]
     member: u64,
     #[prost(string, tag = "2")]
-    token: String,
+    pub(crate) token: String,
     /// How many bytes the member has received.
     #[prost(uint64, tag = "3")]
     offset: u64,
@@ -57,9 +57,10 @@ impl CopyRequest {
         Ok(Self { member: member.0, token, offset: 0 })
     }
 
-    /// Answers a request at the peer port while this member mends itself.
+    /// Answers a request at the peer port while this member does not run.
     pub(crate) fn answer<B>(&self, request: &Request<B>) -> Response<String> {
-        let is_own = request.headers().get(TOKEN).is_some_and(|it| self.has_token(it.as_bytes()));
+        let is_own =
+            request.headers().get(TOKEN).is_some_and(|it| is_same(&self.token, it.as_bytes()));
         if is_own && request.uri().path() == MENDING {
             return Response::new(CONFIRMED.to_owned());
         }
@@ -104,10 +105,18 @@ impl CopyRequest {
             ))),
         }
     }
+}
 
-    fn has_token(&self, token: &[u8]) -> bool {
-        aws_lc_rs::constant_time::verify_slices_are_equal(self.token.as_bytes(), token).is_ok()
+/// Answers the call back of a healthy member while this one runs.
+pub(super) fn answer_call_back(member: &Member, request: &HttpRequest) -> HttpResponse {
+    match (&*member.copy_token.borrow(), request.head.headers.get(TOKEN)) {
+        (Some(own), Some(other)) if is_same(own, other) => HttpResponse::new(200, CONFIRMED),
+        _ => HttpResponse::error(412, "this member has asked for no such copy"),
     }
+}
+
+fn is_same(token: &str, other: &[u8]) -> bool {
+    aws_lc_rs::constant_time::verify_slices_are_equal(token.as_bytes(), other).is_ok()
 }
 
 /// The copies that this member gives, at most one for each other member.
@@ -117,8 +126,14 @@ pub(super) struct Copies(Mutex<BTreeMap<u64, Arc<Transfer>>>);
 #[derive(Debug)]
 struct Transfer {
     token: String,
-    /// The offset of the next part, and the parts.
-    rest: Mutex<(u64, mpsc::Receiver<Result<Bytes, Error>>)>,
+    progress: Mutex<Progress>,
+}
+
+#[derive(Debug)]
+struct Progress {
+    /// The part that was sent last, with its offset. The member asks for it again if the response is lost.
+    last: Option<(u64, Bytes)>,
+    parts: mpsc::Receiver<Result<Bytes, Error>>,
 }
 
 impl Copies {
@@ -156,25 +171,29 @@ impl Copies {
         });
         let (mut copies, members) = (self.0.lock().await, member.cluster().others(member.id));
         copies.retain(|id, _| members.contains_key(&MemberId(*id)));
-        let copy = Transfer { token: request.token, rest: Mutex::new((0, parts)) };
+        let copy =
+            Transfer { token: request.token, progress: Mutex::new(Progress { last: None, parts }) };
         copies.insert(request.member, Arc::new(copy));
         HttpResponse::new(200, revision.encode_to_vec())
     }
 
     pub(super) async fn answer_part(&self, body: &[u8]) -> HttpResponse {
         let Ok(request) = CopyRequest::decode(body) else { return malformed() };
-        let unknown = || HttpResponse::error(412, "the copy has ended, or a part was lost");
+        let unknown = || HttpResponse::error(412, "the copy has ended, or has no such part");
         let copy = self.0.lock().await.get(&request.member).cloned();
-        let Some(copy) = copy.filter(|it| request.has_token(it.token.as_bytes())) else {
+        let Some(copy) = copy.filter(|it| is_same(&request.token, it.token.as_bytes())) else {
             return unknown();
         };
-        let (offset, parts) = &mut *copy.rest.lock().await;
-        if *offset != request.offset {
+        let Progress { last, parts } = &mut *copy.progress.lock().await;
+        if let Some((_, part)) = last.as_ref().filter(|(offset, _)| *offset == request.offset) {
+            return HttpResponse::new(200, part.clone());
+        }
+        if last.as_ref().map_or(0, |(offset, part)| offset + part.len() as u64) != request.offset {
             return unknown();
         }
         match in_time(async { parts.recv().await.transpose() }).await {
             Ok(Some(part)) => {
-                *offset += part.len() as u64;
+                *last = Some((request.offset, part.clone()));
                 HttpResponse::new(200, part)
             }
             Ok(None) => unknown(),

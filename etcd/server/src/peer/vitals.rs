@@ -1,7 +1,7 @@
 //! Tells and asks how healthy a member is. A healthy cluster never asks, except during a storm of expired leases.
 
 use super::others::Others;
-use super::protocol::VITALS;
+use super::protocol::{DOWNGRADE, VITALS};
 use crate::member::Member;
 use bytes::Bytes;
 use hyper::{Request, Response, StatusCode};
@@ -26,6 +26,9 @@ pub(crate) struct Vitals {
     /// Whether a damaged member may fetch a copy of the database.
     #[prost(bool, tag = "3")]
     pub(crate) gives_copies: bool,
+    /// Whether its disk has stalled of late. A sick disk looks well between two operations.
+    #[prost(bool, tag = "4")]
+    pub(crate) has_stalled: bool,
 }
 
 /// What another member has said about its health.
@@ -44,6 +47,7 @@ impl Vitals {
             is_well: member.check_sound().is_ok() && disk.waits().any < WAIT_MAX,
             sync_us: disk.syncs().and_then(|it| it.high_estimate().as_micros().try_into().ok()),
             gives_copies: member.gives_copies,
+            has_stalled: disk.has_stalled_lately(),
         }
     }
 }
@@ -77,6 +81,22 @@ impl Others {
         let answers = peers.ask(Request::get(VITALS).body(Bytes::new()), time_max).await;
         let report = |id, it: Option<_>| it.and_then(|it| read(id, it)).unwrap_or(Report::Silent);
         answers.into_iter().map(|(id, response)| (id, report(id, response))).collect()
+    }
+
+    /// Waits until these members have applied all committed entries. Returns those that have done so in time.
+    pub(crate) async fn await_applied(
+        &self,
+        ids: &[MemberId],
+        time_max: Duration,
+    ) -> Vec<MemberId> {
+        let mut peers = self.peers();
+        peers.urls.retain(|id, _| ids.contains(id));
+        // etcd answers this after a linearizable read. 3.4 lacks the path.
+        let answers = peers.ask(Request::get(DOWNGRADE).body(Bytes::new()), time_max).await;
+        answers
+            .into_iter()
+            .filter_map(|(id, it)| (it?.status() == StatusCode::OK).then_some(id))
+            .collect()
     }
 
     /// Returns the report of each other voter, and the size of a quorum.

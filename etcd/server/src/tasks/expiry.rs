@@ -5,8 +5,7 @@ use crate::member::{Member, leases};
 use crate::messages::LeaseRevokeRequest;
 use crate::peer::{Others, Report};
 use crate::state::Operation;
-use std::convert::Infallible;
-use std::sync::atomic::{AtomicBool, Ordering};
+use raftwire::MemberId;
 use std::time::Duration;
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::{MissedTickBehavior, interval, sleep};
@@ -18,6 +17,11 @@ const PERIOD: Duration = Duration::from_millis(100);
 const PERIOD_MAX: Duration = Duration::from_secs(1);
 /// How many expired leases are revoked in a period. So there are 1000 in a second, as in etcd.
 const ETCD_BATCH: usize = 100;
+/// After this many batches, the leader waits until the members of etcd have applied them, but not for long.
+const ETCD_LAG_BATCHES: u32 = 5;
+const ETCD_WAIT_MAX: Duration = Duration::from_secs(5);
+/// After this many batches, the leader asks again which members run etcd.
+const BATCHES_MAX: u32 = 300;
 /// The size of a batch if all members keep up. Each batch costs two round trips without revocations.
 const STORM_BATCH: usize = 20_000;
 /// A client's write waits only for one small step of revocations. These allow 26 000 in a second.
@@ -47,32 +51,44 @@ pub(super) async fn run(member: &Member, others: &Others) {
             store.start_leases_with(term, || machine.now(), leases::extension(node.config()));
             timed_term = Some(term);
         }
-        let may_hurry = AtomicBool::new(false);
         tokio::select! {
             biased;
-            () = revoke_expired(member, term, &may_hurry) => {}
+            () = revoke_expired(member, others, term) => {}
             () = node.wait_for(|status| led(status) != Some(term)) => {}
-            never = follow_releases(member, others, &may_hurry) => match never {},
         }
     }
 }
 
 /// Revokes expired leases in batches, until few are left.
-async fn revoke_expired(member: &Member, term: u64, may_hurry: &AtomicBool) {
-    loop {
+///
+/// etcd commits its database after each revocation. If it fell far behind, it would refuse the writes of its clients.
+/// So beside etcd the batches stay small, and the leader waits for it.
+async fn revoke_expired(member: &Member, others: &Others, term: u64) {
+    let (mut count_max, mut awaited, mut open) = (ETCD_BATCH, Vec::new(), JoinSet::new());
+    for batch in 0..BATCHES_MAX {
         let pause = sleep(PERIOD);
-        let count_max = if may_hurry.load(Ordering::Relaxed) { STORM_BATCH } else { ETCD_BATCH };
         let expired = take_expired(member, count_max).await;
         // If this member was replaced before the leases expired, their clients may have renewed them elsewhere.
         if expired.is_empty() || confirm_term(member, term).await.is_err() {
-            return;
+            break;
         }
-        revoke(member, term, &expired).await;
+        revoke(member, term, &expired, &mut open).await;
         if expired.len() < ETCD_BATCH {
-            return;
+            break;
+        }
+        if batch == 0 {
+            awaited = possible_etcds(member, others).await;
+            count_max = if awaited.is_empty() { STORM_BATCH } else { ETCD_BATCH };
+        } else if count_max == STORM_BATCH {
+            // After a long batch, the store would report the leases of open revocations again.
+            while open.join_next().await.is_some() {}
+        } else if batch % ETCD_LAG_BATCHES == 0 {
+            // A member that hangs delays the leases only once.
+            awaited = others.await_applied(&awaited, ETCD_WAIT_MAX).await;
         }
         pause.await;
     }
+    open.detach_all();
 }
 
 /// Takes a few leases at a time, because renewals and raft's thread need the same lock.
@@ -89,9 +105,9 @@ async fn take_expired(member: &Member, count_max: usize) -> Vec<i64> {
     }
 }
 
-/// Proposes the revocations in small steps, and waits for all of them.
-async fn revoke(member: &Member, term: u64, ids: &[i64]) {
-    let (mut open, mut steps) = (JoinSet::new(), interval(STEP_TIME));
+/// Proposes the revocations in small steps, and adds them to `open`.
+async fn revoke(member: &Member, term: u64, ids: &[i64], open: &mut JoinSet<()>) {
+    let mut steps = interval(STEP_TIME);
     steps.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for step in ids.chunks(STEP_LEASES) {
         steps.tick().await;
@@ -108,24 +124,16 @@ async fn revoke(member: &Member, term: u64, ids: &[i64]) {
             });
         }
     }
-    while open.join_next().await.is_some() {}
 }
 
-/// Allows the pace of a storm while no connected member may run etcd.
-///
-/// etcd commits its database after each revocation. It would fall behind, and then refuse the writes of its clients.
-async fn follow_releases(member: &Member, others: &Others, may_hurry: &AtomicBool) -> Infallible {
-    // Without a storm, the revocations usually end before this.
-    sleep(PERIOD / 2).await;
-    loop {
-        let keeps_up = |(id, report)| match report {
-            Report::Known(_) => true,
-            Report::Lacking => false,
-            Report::Silent => member.server.node.connected_for(id).is_none(),
-        };
-        may_hurry.store(others.reports().await.into_iter().all(keeps_up), Ordering::Relaxed);
-        sleep(PERIOD_MAX).await;
-    }
+/// Returns the members that are connected, and may run etcd.
+async fn possible_etcds(member: &Member, others: &Others) -> Vec<MemberId> {
+    let may_be_etcd = |(id, report): &(MemberId, Report)| match report {
+        Report::Known(_) => false,
+        Report::Lacking => true,
+        Report::Silent => member.server.node.connected_for(*id).is_some(),
+    };
+    others.reports().await.into_iter().filter(may_be_etcd).map(|(id, _)| id).collect()
 }
 
 /// Waits until a leader has to look at its leases again.

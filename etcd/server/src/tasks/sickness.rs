@@ -3,12 +3,12 @@
 //! | the disk | the member |
 //! |---|---|
 //! | syncs the log slowly | hands over to a voter that syncs [several times](SPEEDUP_MIN) as fast |
-//! | hangs, but entries are still applied | hands over to a voter that is well |
+//! | hangs, but entries are still applied | hands over to a voter whose log is fast |
 //! | hangs, and so does the member | also fails its readiness. It sends its clients away if others can serve them |
 //!
 //! Each step needs an answer from the other members. If all disks are sick, the clients are better off waiting.
 
-use crate::member::health::{Condition, Sickness, Waits};
+use crate::member::health::{Condition, SLOW_SYNC, Sickness, Waits};
 use crate::member::{Member, leadership};
 use crate::peer::{Others, Report};
 use crate::world::Incident;
@@ -45,14 +45,13 @@ pub(super) async fn run(member: &Member, others: &Others) {
             && leadership::leads(member)
             && matches!(condition.sickness, Some(Sickness::SlowLog | Sickness::HungDatabase));
         let mut healthier = Vec::new();
-        if condition.is_unready || wants_successor {
+        if condition.is_stuck || wants_successor {
             let (reports, quorum) = others.reports_of_voters().await;
             // The disk may have recovered meanwhile.
             condition = examiner.examine(member, member.health.disk.waits());
+            condition.sends_clients_away =
+                condition.is_stuck && others_serve(member, condition, &reports, quorum);
             healthier = healthier_voters(member, condition, reports);
-            // While only the database hangs, this member is still part of the quorum.
-            let needed = if condition.sickness == Some(Sickness::HungLog) { quorum } else { 1 };
-            condition.sends_clients_away = condition.is_unready && healthier.len() >= needed;
         }
         publish(member, condition);
         if wants_successor && !healthier.is_empty() && leadership::leads(member) {
@@ -91,16 +90,32 @@ impl Examiner {
         let sees_hang = waits.any >= hang_time;
         let hangs = std::mem::replace(&mut self.saw_hang, sees_hang) && sees_hang;
         let needs_restart = hangs && waits.database >= member.timeout.max(hang_time);
-        let (sickness, is_unready) = if hangs && node.since_tick() >= hang_time {
+        let (sickness, is_stuck) = if hangs && node.since_tick() >= hang_time {
             (Some(Sickness::HungLog), true)
         } else if hangs && waits.database >= hang_time {
-            (Some(Sickness::HungDatabase), is_stuck || needs_restart)
+            (Some(Sickness::HungDatabase), is_stuck)
         } else {
             let is_slow = member.health.disk.syncs().is_some_and(|it| it.is_slow());
             (is_slow.then_some(Sickness::SlowLog), false)
         };
-        Condition { sickness, is_unready, needs_restart, sends_clients_away: false }
+        let is_unready = is_stuck || needs_restart;
+        Condition { sickness, is_unready, is_stuck, needs_restart, sends_clients_away: false }
     }
+}
+
+/// Returns whether other voters can serve the clients of this member.
+fn others_serve(
+    member: &Member,
+    condition: Condition,
+    reports: &[(MemberId, Report)],
+    quorum: usize,
+) -> bool {
+    // The disk of an etcd may hang too. So etcd counts only once calls time out here anyway.
+    let counts_etcd = member.health.disk.waits().any >= member.timeout;
+    let serves = |it: Report| if counts_etcd { it.may_be_well() } else { it.well().is_some() };
+    // While only the database hangs, this member is still part of the quorum.
+    let needed = if condition.sickness == Some(Sickness::HungLog) { quorum } else { 1 };
+    reports.iter().filter(|(_, report)| serves(*report)).count() >= needed
 }
 
 /// Returns the voters that are clearly healthier than this member, the fastest first.
@@ -110,15 +125,17 @@ fn healthier_voters(
     mut reports: Vec<(MemberId, Report)>,
 ) -> Vec<MemberId> {
     let own = member.health.disk.syncs().and_then(|it| it.slow_estimate());
-    let sync_time = |report: &Report| report.well()?.sync_us.map(Duration::from_micros);
+    let sync_time = |report: &Report| {
+        report.well().filter(|it| !it.has_stalled)?.sync_us.map(Duration::from_micros)
+    };
     reports.retain(|(_, report)| match condition.sickness {
         None => false,
         Some(Sickness::SlowLog) => {
             sync_time(report).zip(own).is_some_and(|(other, own)| other <= own / SPEEDUP_MIN)
         }
-        // A member of etcd does not tell its health. It is better only than a member that cannot serve.
+        // A member of etcd does not tell its health. It is better only than a member that is not ready.
         Some(_) if condition.is_unready => report.may_be_well(),
-        Some(_) => report.well().is_some(),
+        Some(_) => sync_time(report).is_some_and(|time| time < SLOW_SYNC),
     });
     reports.sort_by_key(|(_, it)| (it.well().is_none(), sync_time(it).unwrap_or(Duration::MAX)));
     reports.into_iter().map(|(id, _)| id).collect()

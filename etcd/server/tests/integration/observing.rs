@@ -66,3 +66,14 @@ fn slow_requests_are_logged_without_their_values() {
     assert_eq!(vars["raft.status"]["raftState"], "StateLeader");
     assert_eq!(vars["raft.status"]["lead"], vars["raft.status"]["id"]);
 }
+
+#[test]
+fn each_cause_of_a_sickness_has_an_alert() {
+    let alerts = std::fs::read_to_string("../../deploy/alerts.yaml").unwrap();
+    let selectors = alerts.split("raftwire_member_sick{cause=").skip(1);
+    let alerted: Vec<_> =
+        selectors.flat_map(|it| it.split('"').nth(1).unwrap().split('|')).collect();
+    let names = include_str!("../../src/member/health/mod.rs").split(" => \"").skip(1);
+    let causes: Vec<_> = names.map(|it| it.split('"').next().unwrap()).collect();
+    assert!(!causes.is_empty() && alerted == causes, "{alerted:?} and {causes:?}");
+}

@@ -51,25 +51,28 @@ async fn beside_puts(what: &str, client: &Client, work: impl Future) -> Duration
 #[ignore = "it is a benchmark"]
 fn leases_that_end_together() {
     let cluster = Cluster::start(&[]);
-    cluster.lead(1);
-    let client = cluster[2].client();
-    wait(fill(LEASES, async |lease| {
-        client.grant(lease, 30).await.unwrap();
-        client.put(PutRequest { lease, ..put_request(format!("l{lease:06}"), "") }).await.unwrap();
-    }));
-    // A new leader starts the times of all leases at once. They end in the order of their ids.
-    cluster.lead(2);
-    let end_of = async |lease: i64| {
-        while client.read(range_request(format!("l{lease:06}"), "")).await.unwrap().count > 0 {
-            sleep(Duration::from_millis(20)).await;
-        }
-    };
+    let client = cluster[cluster.leader()].client();
+    let end = Instant::now() + Duration::from_secs(25);
+    let left = || end.saturating_duration_since(Instant::now());
+    let all = RangeRequest { count_only: true, ..range_request("l", "m") };
     wait(async {
-        sleep(Duration::from_secs(20)).await;
-        beside_puts("before", &client, end_of(1)).await;
-        let took = beside_puts("the leases end", &client, end_of(LEASES)).await;
-        let left = client.read(RangeRequest { count_only: true, ..range_request("l", "m") }).await;
-        assert!(left.unwrap().count == 0 && took < Duration::from_secs(5));
+        // All leases end in the second after `end`.
+        fill(LEASES, async |lease| {
+            client.grant(lease, i64::try_from(left().as_secs() + 1).unwrap()).await.unwrap();
+            client.put(PutRequest { lease, ..put_request(format!("l{lease}"), "") }).await.unwrap();
+        })
+        .await;
+        let last = client.read(all.clone()).await.unwrap().header.unwrap().revision + LEASES;
+        sleep(left().checked_sub(Duration::from_secs(5)).expect("the grants are too slow")).await;
+        beside_puts("before", &client, sleep(left())).await;
+        // Counting the keys would be a load of its own. Each revision is a revocation or a put of the probe.
+        let ended = async {
+            while client.get("probe").await.is_some_and(|it| it.mod_revision - it.version < last) {
+                sleep(Duration::from_millis(20)).await;
+            }
+        };
+        let took = beside_puts("the leases end", &client, ended).await;
+        assert!(client.read(all).await.unwrap().count == 0 && took < Duration::from_secs(5));
     });
 }
 

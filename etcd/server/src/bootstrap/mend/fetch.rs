@@ -1,18 +1,17 @@
 //! Fetches a copy of the database from one member, and compares it with the majority.
 
-use super::MendError;
+use super::{MendError, Staged};
 use crate::bootstrap::roll_call;
-use crate::bootstrap::stored_log::Log;
+use crate::config::Config;
 use crate::peer::{CopyRequest, PeerClient, PeerHash, Peers, Running};
 use crate::state::State;
 use futures_util::future::join_all;
 use raftwire::MemberId;
 use raftwire::transport::PeerUrl;
 use raftwire_mvcc::{HashKv, Options};
-use raftwire_storage::disk::Disk;
+use raftwire_storage::wal::Metadata;
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -25,13 +24,12 @@ const ETCD_HASH_TIME_MAX: Duration = Duration::from_secs(120);
 type Addresses = BTreeMap<MemberId, Vec<PeerUrl>>;
 
 pub(super) struct Fetcher<'a> {
-    pub(super) disk: &'a dyn Disk,
-    /// The file for the copy.
-    pub(super) path: &'a Path,
-    pub(super) log: &'a Log,
+    pub(super) config: &'a Config,
+    pub(super) owner: Metadata,
+    /// The last entry that this member knows to be committed.
+    pub(super) commit: u64,
     pub(super) client: &'a PeerClient,
     pub(super) request: CopyRequest,
-    pub(super) bytes_max: u64,
 }
 
 /// What the other members have at the revision of the copy.
@@ -42,8 +40,8 @@ struct Hashes {
 }
 
 impl Fetcher<'_> {
-    /// Writes a durable and checked copy. Returns the member that has given it.
-    pub(super) async fn fetch(&self, known: &Addresses) -> Result<MemberId, MendError> {
+    /// Writes a durable and checked copy.
+    pub(super) async fn fetch(&self, known: &Addresses) -> Result<Staged, MendError> {
         let peers = self.find_peers(known).await?;
         // The next attempt should not depend on the same member.
         let mut sources: Vec<_> = peers.urls.iter().collect();
@@ -52,11 +50,12 @@ impl Fetcher<'_> {
         for (&id, urls) in sources {
             match self.request.begin(self.client, urls).await {
                 Ok(revision) => {
+                    let copy = Staged::new(self.config, id);
                     // The members remember the hashes of a revision only for a while, so they are asked at once.
                     let (hashes, received) =
-                        tokio::join!(ask_hashes(&peers, revision), self.receive(id, urls));
+                        tokio::join!(ask_hashes(&peers, revision), self.receive(&copy, urls));
                     received?;
-                    return self.check(&hashes).map(|()| id);
+                    return self.check(&copy, &hashes).map(|()| copy);
                 }
                 Err(error) => refusals.push(format!("{id}: {error}")),
             }
@@ -66,7 +65,7 @@ impl Fetcher<'_> {
 
     /// Returns the other members that answer. The log may lack the newest ones, so the `known` ones list them.
     async fn find_peers(&self, known: &Addresses) -> Result<Peers<'_>, MendError> {
-        let owner = self.log.owner;
+        let owner = self.owner;
         let ask = async |urls: &Vec<PeerUrl>| {
             let answer = roll_call::ask(urls, self.client, ANSWER_TIME_MAX).await.ok()?;
             (answer.cluster.0 == owner.cluster).then_some(answer.members)
@@ -86,10 +85,11 @@ impl Fetcher<'_> {
         Ok(Peers { client: self.client, cluster_id: owner.cluster, urls })
     }
 
-    async fn receive(&self, id: MemberId, urls: &[PeerUrl]) -> Result<(), MendError> {
-        self.disk.remove_if_exists(self.path)?;
-        let (mut file, mut offset) = (self.disk.create(self.path)?, 0);
-        while offset <= self.bytes_max {
+    async fn receive(&self, copy: &Staged, urls: &[PeerUrl]) -> Result<(), MendError> {
+        let Staged { disk, path, source: id, .. } = copy;
+        disk.remove_if_exists(path)?;
+        let (mut file, mut offset) = (disk.create(path)?, 0);
+        while offset <= self.config.service.snapshot_bytes_max() {
             let part = self.request.part(self.client, urls, offset).await;
             let part = part.map_err(|error| MendError::NoCopy(format!("{id}: {error}")))?;
             if part.is_empty() {
@@ -101,15 +101,19 @@ impl Fetcher<'_> {
         Err(MendError::BadCopy("it is much larger than the quota"))
     }
 
-    fn check(&self, Hashes { revision, running, of_etcd }: &Hashes) -> Result<(), MendError> {
-        let state = State::open(self.disk, self.path, Options::default())?;
+    fn check(
+        &self,
+        copy: &Staged,
+        Hashes { revision, running, of_etcd }: &Hashes,
+    ) -> Result<(), MendError> {
+        let state = State::open(&*copy.disk, &copy.path, Options::default())?;
         let (store, members) = (&state.store, state.cluster().members());
         let (index, _) = store.saved_index().map_err(io::Error::other)?;
         let need = |holds: bool, fault| holds.then_some(()).ok_or(MendError::BadCopy(fault));
         need(store.is_verified(), "it has no checksums")?;
         need(store.revision() == *revision, "it has another revision than announced")?;
-        need(index >= self.log.commit, "it lacks entries that this member has committed")?;
-        need(members.iter().any(|it| it.id == self.log.owner.member), "it lacks this member")?;
+        need(index >= self.commit, "it lacks entries that this member has committed")?;
+        need(members.iter().any(|it| it.id == self.owner.member), "it lacks this member")?;
 
         let own = store.running_hash(*revision);
         let is_same =

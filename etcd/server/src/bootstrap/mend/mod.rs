@@ -3,13 +3,15 @@
 //! The log stays as it is. So the member keeps its id, its vote, and each entry that it has acknowledged. The copy may
 //! have later entries than the log, as etcd's database may after a kill. The leader sends those again.
 //!
-//! The member does not run meanwhile. Otherwise it would drop the entries that the copy needs from its log.
-//!
 //! ```text
-//! fetch   gets the copy, and compares it with the majority
+//! staged   the file of the copy, and how it takes the place of the database
+//! fetch    gets the copy, and compares it with the majority
 //! ```
 
 mod fetch;
+mod staged;
+
+pub(super) use staged::{Staged, finish};
 
 use super::assembly::Assembly;
 use super::data_dir::DataDir;
@@ -17,29 +19,26 @@ use super::ports::Ports;
 use super::stored_log::Log;
 use crate::config::Config;
 use crate::member::health::Sickness;
-use crate::peer::CopyRequest;
-use crate::state::io_error;
-use crate::world::Incident;
+use crate::peer::{CopyRequest, Peers};
 use fetch::Fetcher;
 use raftwire::MemberId;
 use raftwire_consensus::NodeError;
-use raftwire_storage::disk::{Disk, DiskError};
-use raftwire_storage::wal::SEGMENT_BYTES;
+use raftwire_storage::disk::DiskError;
+use raftwire_storage::wal::{Metadata, SEGMENT_BYTES};
+use staged::DAMAGED;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use thiserror::Error;
 use tokio::time::sleep;
 use tracing::warn;
 
-/// The damaged database, after the member has mended itself.
-const DAMAGED: &str = "db.damaged";
-/// The copy, until it is installed. A start removes files that begin with `tmp`.
-const COPY: &str = "tmp-mended-db";
-
 /// How often a stopped member tries to get a copy. That outlasts an election.
 const ATTEMPTS: u32 = 4;
 const PAUSE: Duration = Duration::from_secs(1);
+/// A running member doubles the pause after each failed transfer, up to this time.
+const PAUSE_MAX: Duration = Duration::from_secs(600);
 
 /// Why the member does not mend itself.
 #[derive(Debug, Error)]
@@ -72,30 +71,47 @@ impl MendError {
     }
 }
 
-/// Returns the damage once the running member is damaged, and is likely to get a copy. Until then, the cluster keeps its vote.
-pub(super) async fn await_chance(config: &Config, assembly: &Assembly) -> io::Error {
-    let (member, mut logged) = (&assembly.member, String::new());
-    member.damage.wait().await;
+/// Waits until the running member is damaged, and has fetched a copy. The cluster keeps its vote meanwhile.
+pub(super) async fn await_copy(config: &Config, assembly: &Assembly) -> Staged {
+    let (mut pause, mut logged) = (PAUSE, String::new());
+    assembly.member.damage.wait().await;
+    let keeps_log = &assembly.member.server.node.machine().keeps_log;
     loop {
-        sleep(PAUSE).await;
-        match (check_chance(config, assembly).await, member.store().damage()) {
-            // The file of an outvoted member must have its mark first, in case the mending fails.
-            (Ok(()), Some(damage)) => return io_error(&member.state().file, &damage),
-            (Err(error), _) if error.to_string() != logged => {
-                error.log();
-                logged = error.to_string();
-            }
-            _ => {}
+        sleep(pause).await;
+        let attempt = async {
+            check_allowed(config)?;
+            check_peers(assembly).await?;
+            pause = (2 * pause).min(PAUSE_MAX);
+            // The member could not start with a copy that is older than its last snapshot.
+            keeps_log.store(true, Ordering::SeqCst);
+            fetch_while_running(config, assembly).await
+        };
+        let error = match Box::pin(attempt).await {
+            Ok(copy) => return copy,
+            Err(error) => error,
+        };
+        keeps_log.store(false, Ordering::SeqCst);
+        if std::mem::replace(&mut logged, error.to_string()) != logged {
+            error.log();
         }
     }
 }
 
-async fn check_chance(config: &Config, assembly: &Assembly) -> Result<(), MendError> {
-    let snap = config.data_dir().join("member/snap");
-    check_allowed(config, &snap)?;
-    if config.world.free_bytes(&snap)? < assembly.member.store().file_size().0 + SEGMENT_BYTES {
-        return Err(MendError::NoRoom);
-    }
+async fn fetch_while_running(config: &Config, assembly: &Assembly) -> Result<Staged, MendError> {
+    let (member, Peers { client, cluster_id, urls }) = (&assembly.member, assembly.others.peers());
+    let request = CopyRequest::new(member.id)?;
+    member.copy_token.send_replace(Some(request.token.clone()));
+    let (owner, commit) =
+        (Metadata { member: member.id.0, cluster: cluster_id }, member.status().commit);
+    let copy = Fetcher { config, owner, commit, client, request }.fetch(&urls).await?;
+    // The disk may have damaged the log too. The member then does better to run on.
+    let mut dir = copy.data_dir(config);
+    dir.is_held = true;
+    dir.check()?;
+    Ok(copy)
+}
+
+async fn check_peers(assembly: &Assembly) -> Result<(), MendError> {
     let (reports, quorum) = assembly.others.reports_of_voters().await;
     if reports.iter().filter(|(_, report)| report.may_be_well()).count() < quorum {
         return Err(MendError::NoMajority);
@@ -108,81 +124,60 @@ async fn check_chance(config: &Config, assembly: &Assembly) -> Result<(), MendEr
     Ok(())
 }
 
-fn check_allowed(config: &Config, snap: &Path) -> Result<(), MendError> {
+fn check_allowed(config: &Config) -> Result<(), MendError> {
+    let disk = config.world.disk();
+    let DataDir { snap, database, .. } = DataDir::new(config, disk.clone());
     if !config.mends {
-        return Err(MendError::Off);
-    }
-    match config.world.disk().list(snap)?.iter().any(|name| name == DAMAGED) {
-        true => Err(MendError::Again(snap.join(DAMAGED))),
-        false => Ok(()),
+        Err(MendError::Off)
+    } else if disk.list(&snap)?.iter().any(|name| name == DAMAGED) {
+        Err(MendError::Again(snap.join(DAMAGED)))
+    } else if config.world.free_bytes(&snap)?
+        < disk.open_to_read(&database)?.length()? + SEGMENT_BYTES
+    {
+        Err(MendError::NoRoom)
+    } else {
+        Ok(())
     }
 }
 
-/// Mends the directory of a member that does not run. After an error, the directory is as before, or a start [finishes](finish) it.
-pub(super) async fn run(config: &Config) -> Result<(), MendError> {
-    let disk = config.world.disk();
-    let mut dir = DataDir::new(config, disk.clone());
-    check_allowed(config, &dir.snap)?;
+/// Mends the directory of a member that does not run. It may have fetched a copy before it stopped.
+pub(super) async fn run(config: &Config, fetched: Option<Staged>) -> Result<(), MendError> {
+    let dir = DataDir::new(config, config.world.disk());
+    let _locked = config.world.disk().open_database(&dir.database)?;
+    // A snapshot of the leader may have overtaken that copy.
+    let copy = match fetched.filter(|copy| copy.data_dir(config).check().is_ok()) {
+        Some(copy) => copy,
+        None => fetch_while_stopped(config, &dir).await?,
+    };
+    copy.install(config)
+}
+
+async fn fetch_while_stopped(config: &Config, dir: &DataDir) -> Result<Staged, MendError> {
+    // A crash may have left a copy, which takes room.
+    staged::remove(&*config.world.disk(), &dir.snap)?;
+    check_allowed(config)?;
     if config.founding.force_new_cluster {
         return Err(MendError::Forced);
     }
-    let damaged = std::mem::replace(&mut dir.database, dir.snap.join(COPY));
-    let _locked = disk.open_database(&damaged)?;
-    let fetched = fetch_checked(config, &*disk, &mut dir).await;
-    // If the removal fails, the next attempt or the next start removes the copy.
-    let source = fetched.inspect_err(|_| drop(disk.remove_if_exists(&dir.database)))?;
-    let kept = dir.snap.join(DAMAGED);
-    disk.sync_dir(&dir.snap)?;
-    disk.rename(&damaged, &kept)?;
-    finish(&*disk, &dir.snap)?;
-    warn!(peer = %source, "damaged-file" = %kept.display(), "this member has mended itself. Check its disk");
-    config.world.observe(Incident::Mended);
-    Ok(())
-}
-
-/// Fetches the database of `dir`, and checks that the member would start with it. Returns who has given it.
-async fn fetch_checked(
-    config: &Config,
-    disk: &dyn Disk,
-    dir: &mut DataDir,
-) -> Result<MemberId, MendError> {
-    let mut log = Log::read(disk, &dir.wal, 0).map_err(NodeError::from)?;
+    let mut log = Log::read(&*config.world.disk(), &dir.wal, 0).map_err(NodeError::from)?;
     log.loss.take().map_or(Ok(()), |loss| Err(NodeError::from(loss)))?;
-    let known = log.other_members(&dir.newest_snapshot(&log));
+    let snapshot = dir.newest_snapshot(&log);
+    log.check_continues(&snapshot)?;
+    let known = log.other_members(&snapshot);
     if known.is_empty() {
         return Err(MendError::NoMajority);
     }
     let ports = Ports::open(config).map_err(io::Error::other)?;
     let request = CopyRequest::new(MemberId(log.owner.member))?;
-    let (asked, client) = (request.clone(), ports.peer_client());
-    let _answering = (
-        ports.answer_peers(move |call| asked.answer(&call))?,
-        ports.answer_sick(Sickness::Damaged)?,
-    );
-    let bytes_max = config.service.snapshot_bytes_max();
-    let fetcher =
-        Fetcher { disk, path: &dir.database, log: &log, client: &client, request, bytes_max };
-    let mut fetched = fetcher.fetch(&known).await;
+    let (asked, client) = (request.clone(), &ports.peer_client());
+    let _peers = ports.answer_peers(move |call| asked.answer(&call))?;
+    let _probes = ports.answer_sick(Sickness::Damaged)?;
+    let fetcher = Fetcher { config, owner: log.owner, commit: log.commit, client, request };
     for _ in 1..ATTEMPTS {
-        if fetched.is_err() {
-            sleep(PAUSE).await;
-            fetched = fetcher.fetch(&known).await;
+        match fetcher.fetch(&known).await {
+            fetched @ (Ok(_) | Err(MendError::Disk(_))) => return fetched,
+            Err(_) => sleep(PAUSE).await,
         }
     }
-    let source = fetched?;
-    dir.check()?;
-    Ok(source)
-}
-
-/// Installs a checked copy, if the damaged database has been moved away. A crash may come between these two steps.
-pub(super) fn finish(disk: &dyn Disk, snap: &Path) -> Result<(), DiskError> {
-    // The check of the directory reports an error here, with advice.
-    let names = disk.list(snap).unwrap_or_default();
-    let has = |name| names.iter().any(|it| it == name);
-    if has(DAMAGED) && has(COPY) && !has("db") {
-        disk.sync_dir(snap)?;
-        disk.rename(&snap.join(COPY), &snap.join("db"))?;
-        disk.sync_dir(snap)?;
-    }
-    Ok(())
+    fetcher.fetch(&known).await
 }

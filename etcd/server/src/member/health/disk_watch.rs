@@ -11,6 +11,10 @@ use tokio::time::Instant;
 /// A healthy disk writes at least 16 MB in a second. So the size of a write alone does not make it slow.
 const BYTES_PER_MICROSECOND: u64 = 16;
 
+/// An operation that takes this long is a stall. The member remembers it over several commits of its database.
+const STALL: Duration = Duration::from_secs(1);
+const STALL_MEMORY: Duration = Duration::from_secs(30);
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Operation {
     /// A durable write of this many bytes to the log.
@@ -36,6 +40,7 @@ struct Records {
     /// The operations in progress, with their beginnings. A thread has at most one.
     running: Vec<(Operation, Instant)>,
     syncs: SyncTimes,
+    last_stall: Option<Instant>,
     database_error: Option<ErrorKind>,
 }
 
@@ -57,12 +62,15 @@ impl DiskWatch {
         let begin = Instant::now();
         self.records().running.push((operation, begin));
         let result = work();
-        let end = matches!(operation, Operation::LogSync(_)).then(Instant::now);
-        let Records { running, syncs, .. } = &mut *self.records();
+        let end = Instant::now();
+        let Records { running, syncs, last_stall, .. } = &mut *self.records();
         if let Some(position) = running.iter().position(|it| *it == (operation, begin)) {
             running.swap_remove(position);
         }
-        if let Some(end) = end {
+        if end - begin >= STALL + operation.transfer_time() {
+            *last_stall = Some(end);
+        }
+        if let Operation::LogSync(_) = operation {
             syncs.add(begin, end, operation.transfer_time());
         }
         result
@@ -75,6 +83,10 @@ impl DiskWatch {
     /// Returns the last error of a database's file. The store's later errors have only its text.
     pub(crate) fn database_error(&self) -> Option<ErrorKind> {
         self.records().database_error
+    }
+
+    pub(crate) fn has_stalled_lately(&self) -> bool {
+        self.records().last_stall.is_some_and(|end| end.elapsed() < STALL_MEMORY)
     }
 
     pub(crate) fn waits(&self) -> Waits {

@@ -11,6 +11,7 @@ mod sync_times;
 mod watched;
 
 pub(crate) use disk_watch::{DiskWatch, Waits};
+pub(crate) use sync_times::SLOW_SYNC;
 
 use crate::error::Error;
 use std::sync::Arc;
@@ -46,6 +47,8 @@ pub(crate) struct Condition {
     pub(crate) sickness: Option<Sickness>,
     /// The member fails its readiness.
     pub(crate) is_unready: bool,
+    /// The member applies no entries, so calls would only wait.
+    pub(crate) is_stuck: bool,
     /// The member refuses calls and ends its streams, because other members can serve them.
     pub(crate) sends_clients_away: bool,
     /// The member fails its liveness too.

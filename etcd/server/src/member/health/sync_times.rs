@@ -4,7 +4,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// A longer sync is slow. etcd's manual asks for 10 ms, and a healthy spinning disk stays below this too.
-const SLOW: Duration = Duration::from_millis(50);
+pub(crate) const SLOW_SYNC: Duration = Duration::from_millis(50);
 /// The log is slow once the slow syncs outnumber the fast ones by this many, over at least [`SLOW_SPAN`].
 const SLOW_SCORE: u32 = 4;
 const SLOW_SPAN: Duration = Duration::from_millis(1400);
@@ -32,7 +32,7 @@ impl SyncTimes {
         *self = self.at(begin).unwrap_or_else(|| Self { recent: [took; 5], ..Self::default() });
         self.recent.rotate_right(1);
         (self.recent[0], self.last_end) = (took, Some(end));
-        if took >= SLOW + transfer {
+        if took >= SLOW_SYNC + transfer {
             self.score = (self.score + 1).min(SCORE_MAX);
             let since = *self.slow_since.get_or_insert(begin);
             self.is_slow |= self.score >= SLOW_SCORE && end - since >= SLOW_SPAN;
@@ -59,7 +59,7 @@ impl SyncTimes {
 
     /// Returns a low estimate of the next sync, if even that is slow.
     pub(crate) fn slow_estimate(&self) -> Option<Duration> {
-        Some(self.median().min(self.recent[0])).filter(|time| self.is_slow && *time >= SLOW)
+        Some(self.median().min(self.recent[0])).filter(|time| self.is_slow && *time >= SLOW_SYNC)
     }
 
     /// Returns a high estimate of the next sync.

@@ -56,7 +56,10 @@ fn a_member_with_lost_data_must_be_replaced() {
     for (number, damage) in [(2, cut_database as fn(&Path)), (3, flip_log)] {
         cluster[number].stop();
         damage(&cluster[number].data_dir());
-        refused(&mut member(&cluster[number].data_dir()), "remove this member from the cluster");
+        refused(
+            member(&cluster[number].data_dir()).env("RAFTWIRE_MEND", "false"),
+            "remove this member from the cluster",
+        );
     }
 
     // Without its directory, the member has forgotten its votes.

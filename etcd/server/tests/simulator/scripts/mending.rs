@@ -5,9 +5,9 @@ use super::damage::{RIGHT, WRONG, flip, restart_with_wrong_value, run};
 use super::failover::under_load;
 use super::{await_words, roles, run_seeds};
 use crate::cluster::events::{HARMED, await_incident};
-use crate::cluster::{Client, Cluster, DATABASE, Host};
+use crate::cluster::{Client, Cluster, DATABASE, Host, retry};
 use crate::machine::drive::Area;
-use crate::machine::ms;
+use crate::machine::{ms, network};
 use crate::scenario::ending::stop_and_compare;
 use crate::scenario::operator::{await_health, await_service};
 use crate::scenario::outages::crash_at;
@@ -85,6 +85,32 @@ fn a_damaged_member_keeps_voting_without_a_healthy_majority_and_mends_only_once(
 
 #[test]
 #[ignore = "it is slow without optimisation"]
+fn a_second_fault_during_the_transfer_does_not_cost_the_quorum() {
+    run_seeds(3, |_| {
+        run(3, SNAPSHOTS, async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let host = followers[0];
+            let _no_restart = host.hold();
+            // With this delay, a transfer outlasts several snapshots.
+            network::with(|it| it.delays.insert(host.number, ms(100)));
+            flip(host);
+            let has_copy =
+                || host.drive.disk().files().iter().any(|it| it.ends_with("tmp-fetched-db"));
+            retry(async || has_copy().then_some(())).await;
+            let held = followers[1].take_down();
+            for _ in 0..20 {
+                let client =
+                    &mut Client { patience: ms(8000), ..Client::at(cluster, leader.number) };
+                put(client, "key", 0).await.unwrap();
+            }
+            drop(held);
+            Box::pin(under_load(cluster, &[leader], Box::pin(await_mended(cluster, host)))).await;
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
 fn a_member_takes_no_copy_that_the_majority_does_not_confirm() {
     run_seeds(2, |_| {
         run(3, "", async |cluster| {
@@ -120,7 +146,7 @@ fn a_member_whose_log_has_lost_entries_does_not_mend_itself() {
 #[ignore = "it is slow without optimisation"]
 fn a_loss_of_power_at_any_step_only_delays_the_mending() {
     // The start and the mending together change fewer names than this.
-    const STEPS: u32 = 26;
+    const STEPS: u32 = 20;
     run_seeds(STEPS.into(), |case| {
         run(3, "--snapshot-count=3", async |cluster| {
             let (host, step) = (cluster.any_host(), u32::try_from(case.seed).unwrap() % STEPS);
