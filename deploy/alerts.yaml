@@ -25,3 +25,8 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The database of {{ $labels.instance }} is damaged. Its log says whether it mends itself."
+      - alert: RaftwireMemberHasMendedItself
+        expr: raftwire_member_mended == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has replaced its database. Check its disk, and then move db.damaged away."

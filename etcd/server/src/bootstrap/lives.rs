@@ -117,7 +117,7 @@ fn run(config: &mut Config) -> Result<(), StartError> {
     }
 }
 
-/// Removes the cause of an error. If that fails, logs why and returns `None`.
+/// Removes the cause of an error. If that fails, returns `None`, and the log or the error says why.
 async fn cure(
     config: &Config,
     error: &mut StartError,
@@ -132,9 +132,18 @@ async fn cure(
     });
     closed.await.inspect_err(|_| warn!("the member has not closed its files in time")).ok()?;
     match error {
-        StartError::Damaged { cause, copy, .. } => {
-            warn!(cause = Sickness::Damaged.name(), "this member is sick: {cause}");
-            Box::pin(mend::run(config, copy.take())).await.inspect_err(mend::MendError::log).ok()
+        StartError::Damaged { text, cause, copy } => {
+            if copy.is_none() {
+                error!(cause = Sickness::Damaged.name(), "this member is damaged: {cause}");
+            }
+            let Err(why) = Box::pin(mend::run(config, copy.take())).await else { return Some(()) };
+            // The usual advice gives up data, so it comes last.
+            let advice = text.strip_prefix(&**cause).unwrap_or(text).trim_start_matches(". ");
+            *text = format!(
+                "{cause}; this member cannot mend itself: {why}. If you can change that, do so and \
+                start it again. If not: {advice}"
+            );
+            None
         }
         StartError::Full { cause, .. } => {
             error!(

@@ -130,6 +130,14 @@ fn proxy_warnings(config: &Config) -> Vec<String> {
     config.world.proxies().iter().flat_map(|it| it.warnings()).map(str::to_owned).collect()
 }
 
+/// Returns TLS that offers only HTTP/1.1. Probes and scrapers would otherwise choose HTTP/2.
+fn without_http2(tls: Tls) -> Tls {
+    let mut config = tls.config().clone();
+    config.protocols.retain(|name| name != "h2");
+    // An operator may be replacing the files just now.
+    Tls::new(config).unwrap_or(tls)
+}
+
 /// Passes the connections of a simulated port to the transport, until that has stopped.
 async fn accept_members(port: Arc<dyn Accept>, transport: Transport<Message>) {
     loop {
@@ -249,7 +257,9 @@ impl Ports {
         for open in self.waiting.iter().filter(|it| it.serves.is_some_and(is_chosen)) {
             let is_metrics = open.serves == Some(Serves::Metrics);
             let acceptor = if is_metrics { &self.early_probes } else { &self.early };
-            tasks.spawn(acceptor.clone().answer(open.port()?, "client", answer));
+            let mut port = open.port()?;
+            port.tls = port.tls.map(without_http2);
+            tasks.spawn(acceptor.clone().answer(port, "client", answer));
         }
         Ok(())
     }

@@ -134,10 +134,9 @@ pub(super) fn run(
             _ = stop_request => stop(config, &assembly).await,
             copy = mend::await_copy(config, &assembly) => {
                 stop_in_time(&assembly).await?;
-                let cause = "the database is damaged";
-                let error = NodeError::State(io::Error::new(ErrorKind::InvalidData, cause));
+                let error = NodeError::State(io::Error::new(ErrorKind::InvalidData, "it is damaged"));
                 let text = with_advice(&error, Some(false));
-                Err(StartError::Damaged { text, cause: cause.to_owned(), copy: Some(copy) })
+                Err(StartError::Damaged { text, cause: error.to_string(), copy: Some(copy) })
             }
             ended = node.ended() => {
                 // As in etcd, a removal is no failure. Otherwise systemd would start the member again.

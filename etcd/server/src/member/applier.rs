@@ -2,6 +2,7 @@
 
 use super::applied::Applied;
 use super::commit_pace::CommitPace;
+use super::storm::Storm;
 use super::v2::unix_nanos;
 use crate::messages::ClusterMember;
 use crate::metrics::SlowLog;
@@ -46,6 +47,7 @@ pub struct Applier {
     applied: Mutex<u64>,
     /// The time that applying has taken since the last commit.
     work: Mutex<Duration>,
+    storm: Mutex<Storm>,
     /// Locked while a compaction removes old versions.
     cleaning: Mutex<()>,
     /// Notified after each commit during a compaction.
@@ -104,6 +106,7 @@ impl Applier {
             pace: CommitPace::default(),
             applied,
             work: Mutex::default(),
+            storm: Mutex::default(),
             cleaning: Mutex::default(),
             compacting: Notify::new(),
             waiting_since: Mutex::default(),
@@ -190,6 +193,10 @@ impl Applier {
         lock(&self.waiting_since).map_or(Duration::ZERO, |since| since.elapsed())
     }
 
+    fn has_storm(&self) -> bool {
+        lock(&self.storm).is_on(|| self.now())
+    }
+
     fn must_wait(&self) -> bool {
         self.store().unsaved().1 > UNSAVED_BYTES_MAX
     }
@@ -225,6 +232,7 @@ impl StateMachine for Applier {
         }
         let took = self.now() - begin;
         *lock(&self.work) += took;
+        lock(&self.storm).add(begin, count as u64, self.state.take_revocations());
         self.slow_log.applied(took, count, last);
         Ok(())
     }
@@ -260,9 +268,19 @@ impl StateMachine for Applier {
 
     fn commit_delay(&self, waits: CommitWaits) -> Option<Duration> {
         // A start of etcd, and its tools, read the members, the version and the users from the file alone.
-        let delay = |size| match self.state.has_cluster_change() {
+        let delay = |(changes, bytes)| match self.state.has_cluster_change() {
             true => Duration::ZERO,
-            false => self.pace.delay(waits, size, *lock(&self.work)),
+            false => {
+                // A limit that the operator has set holds in a storm too.
+                let is_deferred = changes >= self.pace.changes
+                    && self.pace.changes == CommitPace::default().changes
+                    && self.has_storm();
+                self.pace.delay(
+                    waits,
+                    (if is_deferred { 0 } else { changes }, bytes),
+                    *lock(&self.work),
+                )
+            }
         };
         Some(self.store().commit_delay(delay)?.max(self.pace.delay_min(waits)))
     }
@@ -286,7 +304,7 @@ impl StateMachine for Applier {
     }
 
     fn keeps_log(&self) -> bool {
-        self.keeps_log.load(Ordering::SeqCst)
+        self.keeps_log.load(Ordering::SeqCst) || self.has_storm()
     }
 
     fn snapshot(&self) -> Frozen {

@@ -3,6 +3,7 @@
 //! ```text
 //! applied      the public form of an outcome
 //! commit_pace  when the database is committed
+//! storm        whether most entries revoke leases
 //! applier      connects the state to consensus
 //! patch        remembers which patch release of etcd the state follows
 //! server       Server: the node with that state
@@ -36,6 +37,7 @@ mod propose;
 pub(crate) mod quorum;
 mod release;
 mod server;
+mod storm;
 #[cfg(test)]
 pub(crate) mod tests;
 pub(crate) mod v2;

@@ -19,6 +19,7 @@ pub(crate) struct Readings {
     pub(crate) is_learner: bool,
     /// The cause, if the member is sick.
     pub(crate) sickness: Option<&'static str>,
+    pub(crate) has_mended: bool,
     pub(crate) committed: u64,
     pub(crate) applied: u64,
     pub(crate) revision: u64,
@@ -40,6 +41,7 @@ const GAUGES: &[Row<u64>] = &[
     ("etcd_server_has_leader", "Whether there is a leader", |it| it.has_leader.into()),
     ("etcd_server_is_leader", "Whether this member is the leader", |it| it.is_leader.into()),
     ("etcd_server_is_learner", "Whether this member has no vote", |it| it.is_learner.into()),
+    ("raftwire_member_mended", "Whether this member keeps a damaged database", |it| it.has_mended.into()),
     ("etcd_server_quota_backend_bytes", "The quota for the database", |it| it.quota_bytes),
     ("etcd_mvcc_db_total_size_in_bytes", "The size of the database file", |it| it.file_bytes),
     ("etcd_mvcc_db_total_size_in_use_in_bytes", "The size of the pages in use", |it| it.used_bytes),

@@ -8,6 +8,7 @@ use crate::state::ETCD_VERSION;
 use prometheus::Registry;
 use raftwire_consensus::Role;
 use raftwire_mvcc::WrittenKeys;
+use std::sync::atomic::Ordering;
 
 /// Registers all metrics of a member, in a registry of its own.
 pub(super) fn register(member: &Member) -> prometheus::Result<Metrics> {
@@ -39,6 +40,7 @@ pub(super) fn readings(member: &Member) -> Readings {
         has_leader: status.leader.is_some(),
         is_leader: status.role == Role::Leader,
         sickness: member.sickness().map(Sickness::name),
+        has_mended: member.health.has_mended.load(Ordering::Relaxed),
         is_learner: status.is_learner(),
         committed: status.commit,
         applied: status.applied,

@@ -44,6 +44,8 @@ pub(crate) struct State {
     pub(super) has_alarm: AtomicBool,
     saves_term: AtomicBool,
     has_cluster_change: AtomicBool,
+    /// How many leases were revoked since the last look.
+    revocations: AtomicU64,
     tokens: Mutex<Tokens>,
     /// The cost of the hashes that this member makes of plain passwords in the log.
     bcrypt_cost: AtomicU32,
@@ -70,6 +72,7 @@ impl State {
             has_alarm: AtomicBool::default(),
             saves_term: AtomicBool::default(),
             has_cluster_change: AtomicBool::default(),
+            revocations: AtomicU64::default(),
             tokens: Mutex::default(),
             bcrypt_cost: AtomicU32::new(BCRYPT_COST),
             stores_checkpoints: AtomicBool::default(),
@@ -108,6 +111,11 @@ impl State {
     /// Returns the revision of the users and roles, if the authentication is on.
     pub(crate) fn auth_revision(&self) -> Option<u64> {
         Some(self.auth_revision.load(Ordering::Acquire)).filter(|revision| *revision != 0)
+    }
+
+    /// Returns how many leases were revoked since the last call.
+    pub(crate) fn take_revocations(&self) -> u64 {
+        self.revocations.swap(0, Ordering::Relaxed)
     }
 
     pub(crate) fn tokens(&self) -> MutexGuard<'_, Tokens> {
@@ -359,6 +367,7 @@ impl State {
             }
             Operation::LeaseRevoke(lease) => {
                 let revision = store.revoke_lease(lease.id)?;
+                self.revocations.fetch_add(1, Ordering::Relaxed);
                 return Ok(Reply::Done { revision });
             }
             Operation::LeaseCheckpoint(LeaseCheckpointRequest { checkpoints }) => {

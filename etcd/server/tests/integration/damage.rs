@@ -130,6 +130,7 @@ fn mends_after(harm: fn(&Cluster), third: Program) {
     cluster[1].put("later", "value");
     cluster.assert_equal();
     assert_eq!(cluster[1].id(), id);
+    assert!(http_get(&cluster[1].client_address, "/metrics").1.contains("member_mended 1"));
     let kept = fs::read(file(&cluster, 1).with_extension("damaged")).unwrap();
     assert!(!places(&kept, WRONG).is_empty());
     cluster[1].stop();

@@ -1,6 +1,6 @@
 //! Measures puts beside many leases that end together, and beside a watcher that is far behind.
 //!
-//! These are benchmarks. `RAFTWIRE_SERVER` should name a release build.
+//! These are benchmarks. They need `--release`, also for their own clients.
 
 #![allow(clippy::disallowed_methods, reason = "the tests measure times")]
 
@@ -52,7 +52,7 @@ async fn beside_puts(what: &str, client: &Client, work: impl Future) -> Duration
 fn leases_that_end_together() {
     let cluster = Cluster::start(&[]);
     let client = cluster[cluster.leader()].client();
-    let end = Instant::now() + Duration::from_secs(25);
+    let end = Instant::now() + Duration::from_secs(20);
     let left = || end.saturating_duration_since(Instant::now());
     let all = RangeRequest { count_only: true, ..range_request("l", "m") };
     wait(async {

@@ -18,6 +18,7 @@ use super::data_dir::DataDir;
 use super::ports::Ports;
 use super::stored_log::Log;
 use crate::config::Config;
+use crate::member::Member;
 use crate::member::health::Sickness;
 use crate::peer::{CopyRequest, Peers};
 use fetch::Fetcher;
@@ -31,7 +32,7 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use thiserror::Error;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 /// How often a stopped member tries to get a copy. That outlasts an election.
@@ -39,6 +40,8 @@ const ATTEMPTS: u32 = 4;
 const PAUSE: Duration = Duration::from_secs(1);
 /// A running member doubles the pause after each failed transfer, up to this time.
 const PAUSE_MAX: Duration = Duration::from_secs(600);
+/// How often the member looks whether the operator has moved the damaged file away.
+const FILE_PERIOD: Duration = Duration::from_secs(10);
 
 /// Why the member does not mend itself.
 #[derive(Debug, Error)]
@@ -65,16 +68,10 @@ pub(super) enum MendError {
     Io(#[from] io::Error),
 }
 
-impl MendError {
-    pub(super) fn log(&self) {
-        warn!("this member cannot mend itself: {self}");
-    }
-}
-
 /// Waits until the running member is damaged, and has fetched a copy. The cluster keeps its vote meanwhile.
 pub(super) async fn await_copy(config: &Config, assembly: &Assembly) -> Staged {
     let (mut pause, mut logged) = (PAUSE, String::new());
-    assembly.member.damage.wait().await;
+    await_damage(config, &assembly.member).await;
     let keeps_log = &assembly.member.server.node.machine().keeps_log;
     loop {
         sleep(pause).await;
@@ -92,9 +89,22 @@ pub(super) async fn await_copy(config: &Config, assembly: &Assembly) -> Staged {
         };
         keeps_log.store(false, Ordering::SeqCst);
         if std::mem::replace(&mut logged, error.to_string()) != logged {
-            error.log();
+            warn!("this member cannot mend itself: {error}");
         }
     }
+}
+
+/// Waits for damage. Meanwhile the metric follows the file of an earlier mending.
+async fn await_damage(config: &Config, member: &Member) {
+    let (disk, kept) = (config.world.disk(), member.state().file.with_file_name(DAMAGED));
+    while disk.open_to_read(&kept).is_ok() {
+        member.health.has_mended.store(true, Ordering::Relaxed);
+        if timeout(FILE_PERIOD, member.damage.wait()).await.is_ok() {
+            return;
+        }
+    }
+    member.health.has_mended.store(false, Ordering::Relaxed);
+    member.damage.wait().await;
 }
 
 async fn fetch_while_running(config: &Config, assembly: &Assembly) -> Result<Staged, MendError> {

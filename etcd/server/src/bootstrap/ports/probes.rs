@@ -10,7 +10,7 @@ pub(super) fn answer(uri: &Uri, sickness: Option<Sickness>) -> Response<String> 
     const DOWN: StatusCode = StatusCode::SERVICE_UNAVAILABLE;
     let mut query = uri.query().unwrap_or_default().split('&');
     let (status, text) = match (uri.path(), sickness.map(Sickness::name)) {
-        ("/livez", _) => (StatusCode::OK, "ok\n".into()),
+        ("/livez" | "/livez/serializable_read", _) => (StatusCode::OK, "ok\n".into()),
         ("/health", _) if query.any(|it| it == "serializable=true") => {
             (StatusCode::OK, r#"{"health":"true","reason":""}"#.into())
         }

@@ -58,6 +58,8 @@ pub(crate) struct Condition {
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     pub(crate) disk: Arc<DiskWatch>,
+    /// Whether the directory has a database that the member has replaced.
+    pub(crate) has_mended: AtomicBool,
     condition: watch::Sender<Condition>,
     /// A copy from `condition`, so that a call needs no lock.
     sends_clients_away: AtomicBool,
