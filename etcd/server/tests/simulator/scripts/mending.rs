@@ -5,7 +5,7 @@ use super::damage::{RIGHT, WRONG, flip, restart_with_wrong_value, run};
 use super::failover::under_load;
 use super::{await_words, roles, run_seeds};
 use crate::cluster::events::{HARMED, await_incident};
-use crate::cluster::{Client, Cluster, DATABASE, Host, retry};
+use crate::cluster::{Client, Cluster, DATABASE, Host};
 use crate::machine::drive::Area;
 use crate::machine::{ms, network};
 use crate::scenario::ending::stop_and_compare;
@@ -91,12 +91,14 @@ fn a_second_fault_during_the_transfer_does_not_cost_the_quorum() {
             let (leader, followers) = roles(cluster);
             let host = followers[0];
             let _no_restart = host.hold();
-            // With this delay, a transfer outlasts several snapshots.
+            // The delay makes the transfer last for a while.
             network::with(|it| it.delays.insert(host.number, ms(100)));
             flip(host);
             let has_copy =
                 || host.drive.disk().files().iter().any(|it| it.ends_with("tmp-fetched-db"));
-            retry(async || has_copy().then_some(())).await;
+            while !has_copy() {
+                sleep(ms(5)).await;
+            }
             let held = followers[1].take_down();
             for _ in 0..20 {
                 let client =
@@ -146,7 +148,7 @@ fn a_member_whose_log_has_lost_entries_does_not_mend_itself() {
 #[ignore = "it is slow without optimisation"]
 fn a_loss_of_power_at_any_step_only_delays_the_mending() {
     // The start and the mending together change fewer names than this.
-    const STEPS: u32 = 20;
+    const STEPS: u32 = 24;
     run_seeds(STEPS.into(), |case| {
         run(3, "--snapshot-count=3", async |cluster| {
             let (host, step) = (cluster.any_host(), u32::try_from(case.seed).unwrap() % STEPS);
