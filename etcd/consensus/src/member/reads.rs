@@ -10,6 +10,9 @@
 //! The context is a request id, which is unique in the cluster. etcd's raft up to 3.6 identifies
 //! reads by it, and raft 3.7 expects eight bytes. If the leader has not confirmed a read after 500
 //! ms, the member asks again, as in etcd, because messages may get lost. It asks a new leader at once.
+//!
+//! An answer confirms all reads that began before its question. So a late answer counts too. Otherwise no read would
+//! end while slow disks or links delay each answer by more than 500 ms.
 
 use super::Member;
 use crate::state_machine::StateMachine;
@@ -65,28 +68,34 @@ impl Reads {
         for asked in &mut self.asked {
             asked.ticks += 1;
         }
-        while self.asked.front().is_some_and(|asked| asked.ticks > RETRY_TICKS) {
-            let reads = self.asked.pop_front().map(|asked| asked.reads);
-            self.new.extend(reads.unwrap_or_default());
-        }
         let now_ticks = self.now_ticks;
         let is_awaited = |read: &PendingRead| read.deadline_ticks > now_ticks;
         self.new.retain(is_awaited);
+        self.asked.iter_mut().for_each(|asked| asked.reads.retain(is_awaited));
+        while self.asked.front().is_some_and(|asked| asked.reads.is_empty()) {
+            self.asked.pop_front();
+        }
         self.confirmed.retain(|confirmed| confirmed.reads.iter().any(is_awaited));
     }
 
     /// Returns whether there is a leader that can confirm reads, and reads that it has not got.
     pub(super) fn are_due(&self, member: &Member<impl StateMachine>) -> bool {
         let has_lost = !self.asked.is_empty() && self.asked_term != member.raft.term();
-        (!self.new.is_empty() || has_lost) && member.raft.leader().is_some() && member.can_read()
+        (!self.new.is_empty() || has_lost || self.must_ask_again())
+            && member.raft.leader().is_some()
+            && member.can_read()
     }
 
     fn confirm(&mut self, context: &[u8], Position { index, term }: Position) {
         let Ok(context) = <[u8; 8]>::try_from(context).map(u64::from_be_bytes) else { return };
         let position = self.asked.iter().position(|asked| asked.context == context);
-        if let Some(asked) = position.and_then(|position| self.asked.remove(position)) {
-            self.confirmed.push(ConfirmedReads { index, term, reads: asked.reads });
-        }
+        let count = position.map_or(0, |position| position + 1);
+        let confirm = |asked: AskedReads| ConfirmedReads { index, term, reads: asked.reads };
+        self.confirmed.extend(self.asked.drain(..count).map(confirm));
+    }
+
+    fn must_ask_again(&self) -> bool {
+        self.asked.back().is_some_and(|asked| asked.ticks > RETRY_TICKS)
     }
 
     fn take_readable(&mut self, applied: Position, readable: &mut Vec<u64>) {
@@ -176,8 +185,8 @@ mod tests {
         ask(&mut reads, 70);
         reads.add(3, 20);
         ask(&mut reads, 71);
-        reads.confirm(&71_u64.to_be_bytes(), at(9));
         reads.confirm(&70_u64.to_be_bytes(), at(8));
+        reads.confirm(&71_u64.to_be_bytes(), at(9));
         // An unknown context, and one without eight bytes.
         reads.confirm(&72_u64.to_be_bytes(), at(1));
         reads.confirm(b"x", at(1));
@@ -198,12 +207,26 @@ mod tests {
         for _ in 0..RETRY_TICKS {
             reads.tick();
         }
-        assert!(reads.new.is_empty());
+        assert!(!reads.must_ask_again());
         reads.tick();
-        assert_eq!(reads.new, [PendingRead { request: 1, deadline_ticks: 20 }]);
-        // A late answer to the first message is ignored.
-        reads.confirm(&70_u64.to_be_bytes(), at(1));
-        assert!(reads.confirmed.is_empty());
+        assert!(reads.must_ask_again());
+    }
+
+    #[test]
+    fn an_answer_confirms_the_reads_before_its_question_and_no_later_one() {
+        for (context, expected) in [(70_u64, &[1][..]), (71, &[1]), (72, &[1, 2])] {
+            let (mut reads, mut readable) = (Reads::default(), Vec::new());
+            reads.add(1, 20);
+            for context in [70, 71] {
+                ask(&mut reads, context);
+                (0..=RETRY_TICKS).for_each(|_| reads.tick());
+            }
+            reads.add(2, 20);
+            ask(&mut reads, 72);
+            reads.confirm(&context.to_be_bytes(), at(1));
+            reads.take_readable(at(1), &mut readable);
+            assert_eq!(readable, expected);
+        }
     }
 
     #[test]
@@ -216,7 +239,8 @@ mod tests {
         for _ in 0..=RETRY_TICKS {
             reads.tick();
         }
-        assert_eq!(reads.new, [PendingRead { request: 2, deadline_ticks: 20 }]);
+        assert!(reads.new.is_empty());
+        assert_eq!(reads.asked[0].reads, [PendingRead { request: 2, deadline_ticks: 20 }]);
         // A faulty peer may send an index that is never reached.
         ask(&mut reads, 71);
         reads.confirm(&71_u64.to_be_bytes(), at(u64::MAX));

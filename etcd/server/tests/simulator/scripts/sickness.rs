@@ -102,6 +102,24 @@ fn nobody_steps_aside_while_all_disks_are_sick_or_after_a_few_slow_syncs() {
 
 #[test]
 #[ignore = "it is slow without optimisation"]
+fn a_read_ends_although_each_confirmation_is_late() {
+    run_seeds(1, |_| {
+        with_cluster(Plan::quiet(5), async |cluster| {
+            let all = cluster.hosts();
+            all.iter()
+                .for_each(|host| _ = network::with(|it| it.delays.insert(host.number, ms(300))));
+            sleep(ms(2000)).await;
+            let host = roles(cluster).1[0].number;
+            let client = &mut Client { patience: ms(9000), ..Client::at(cluster, host) };
+            for _ in 0..5 {
+                assert!(!exists(client, "none").await);
+            }
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
 fn a_leader_whose_database_hangs_hands_over_and_loses_no_lease() {
     run_seeds(SEEDS, |_| {
         with_cluster(Plan::quiet(3), async |cluster| {
