@@ -65,9 +65,10 @@ impl StartError {
             (_, Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded)) => {
                 Self::Full { text, cause: error.to_string() }
             }
-            (NodeError::OpenState(error) | NodeError::State(error), _)
-                if error.kind() == ErrorKind::InvalidData && is_about(database, error) =>
-            {
+            (
+                NodeError::OpenState(inner) | NodeError::State(inner),
+                Some(ErrorKind::InvalidData),
+            ) if is_about(database, inner) && is_alone != Some(true) => {
                 Self::Damaged { text, cause: error.to_string(), copy: None }
             }
             _ => Self::Node(text),

@@ -45,7 +45,7 @@ fn the_only_member_needs_a_backup() {
         Process::settled(&mut member(dir.path())).stop();
         damage(dir.path());
         let log = refused(&mut member(dir.path()), "restore a backup");
-        assert!(!log.contains("remove"), "{log}");
+        assert!(!log.contains("remove") && !log.contains("mend itself"), "{log}");
     }
 }
 
