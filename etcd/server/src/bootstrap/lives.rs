@@ -138,10 +138,9 @@ async fn cure(
             }
             let Err(why) = Box::pin(mend::run(config, copy.take())).await else { return Some(()) };
             // The usual advice gives up data, so it comes last.
-            let advice = text.strip_prefix(&**cause).unwrap_or(text).trim_start_matches(". ");
             *text = format!(
-                "{cause}; this member cannot mend itself: {why}. If you can change that, do so and \
-                start it again. If not: {advice}"
+                "this member cannot mend itself: {why}. Try to change that before you remove it or \
+                restore a backup. The damage: {text}"
             );
             None
         }
