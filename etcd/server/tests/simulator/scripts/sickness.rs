@@ -282,7 +282,8 @@ fn a_forced_member_keeps_its_new_peers_after_a_full_disk_and_stops_on_a_signal()
 fn jitter_and_slow_disks_cause_no_election_except_for_a_few_handovers() {
     let minutes = || variable("RAFTWIRE_MINUTES").unwrap_or(6);
     let runs = run_seeds(minutes().div_ceil(60), move |_| {
-        with_cluster(Plan::quiet(3), async |cluster| {
+        // A new segment takes several syncs in a row. On these disks that alone can outlast the election timeout.
+        with_cluster(Plan { segment_bytes: 4 << 20, ..Plan::quiet(3) }, async |cluster| {
             let write_on = async {
                 let client = &mut Client { patience: ms(8000), ..Client::new(cluster) };
                 loop {
