@@ -84,11 +84,11 @@ pub enum Incident {
     FailedToJoin,
     /// It has ended without waiting any longer for its own thread.
     FailedToStop,
-    /// It begins to hand the leadership over, because its disk is sick.
+    /// The leader starts a leadership transfer, because its disk is slow or hangs.
     SteppedAside,
-    /// It has stopped, and waits until its disk has room.
+    /// The member has stopped, and waits for free disk space.
     AwaitsRoom,
-    /// It has replaced its damaged database.
+    /// The member has replaced its damaged database.
     Mended,
 }
 

@@ -24,7 +24,8 @@ const JOINT: NodeError = NodeError::Config("cannot force a new cluster after a j
 /// A leader also notes the entries that it [vouches](super::distance) for, because a follower may have acknowledged them.
 pub(super) fn take_noted_commit(wal: &Wal, stored: &mut StoredState) -> Result<(), NodeError> {
     // The log may lack the noted entry, because it is an older copy, or because a later leader has replaced its end.
-    // Earlier entries of the noted term come from the same leader, so the note covers them too.
+    // The witness names an index and a term that may be committed. One leader wrote all entries of that
+    // term, so the earlier entries of the term may be committed too.
     if let Some((index, term)) = wal.noted_commit()?
         && let Some(last) = stored.entries.iter().rfind(|it| it.term == term && it.index <= index)
     {

@@ -11,8 +11,9 @@
 //! reads by it, and raft 3.7 expects eight bytes. If the leader has not confirmed a read after 500
 //! ms, the member asks again, as in etcd, because messages may get lost. It asks a new leader at once.
 //!
-//! An answer confirms all reads that began before its question. So a late answer counts too. Otherwise no read would
-//! end while slow disks or links delay each answer by more than 500 ms.
+//! An answer confirms all reads that began before its request was sent, so the member also accepts late
+//! answers. Otherwise no read would finish while slow disks or links delay each answer by more than 500
+//! ms.
 
 use super::Member;
 use crate::state_machine::StateMachine;

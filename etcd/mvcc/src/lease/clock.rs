@@ -82,7 +82,7 @@ impl LeaseClock {
             return Err(Error::LeaseExpired);
         }
         let ttl = Duration::from_secs(expiry.ttl.unsigned_abs());
-        // Keep the time that covers a later renewal at the previous leader.
+        // The previous leader may still renew this lease, so keep the extra time for that renewal.
         let kept = expiry.at.min(self.overlap_until.saturating_add(ttl));
         let at = now.saturating_add(ttl).max(kept);
         self.queue.remove(&(expiry.queued_at, id));

@@ -42,7 +42,9 @@ struct History {
 }
 
 impl WatchStream {
-    /// Returns true, once, after a full step through the history for a watch that is still far behind.
+    /// Returns and clears the flag that asks the caller to pause.
+    ///
+    /// The stream sets the flag when a watch has read a full batch of history and is still far behind.
     #[doc(hidden)]
     pub fn take_long_step(&self) -> bool {
         self.has_read_much.load(Relaxed) && self.has_read_much.swap(false, Relaxed)

@@ -1,4 +1,4 @@
-//! The program. It runs the member again after a full disk has got room, or a damaged database is mended.
+//! Runs the member, and restarts it after a full disk or a damaged database.
 
 use super::cluster::ClusterError;
 use super::data_dir::wal_dir;
@@ -18,8 +18,9 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 
-/// How long the threads of a member that has ended may keep its files open, and how often that is checked.
+/// How long the threads of a stopped member may keep its files open.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(30);
+/// The time between two checks for open files.
 const CLOSE_POLL: Duration = Duration::from_millis(10);
 
 impl Settings {
@@ -117,7 +118,9 @@ fn run(config: &mut Config) -> Result<(), StartError> {
     }
 }
 
-/// Removes the cause of an error. If that fails, returns `None`, and the log or the error says why.
+/// Waits for free disk space or replaces the database, so that the member can restart.
+///
+/// Returns `None` if the member cannot restart. The reason is then in the log or in `error`.
 async fn cure(
     config: &Config,
     error: &mut StartError,
@@ -137,7 +140,7 @@ async fn cure(
                 error!(cause = Sickness::Damaged.name(), "this member is damaged: {cause}");
             }
             let Err(why) = Box::pin(mend::run(config, copy.take())).await else { return Some(()) };
-            // The usual advice gives up data, so it comes last.
+            // The operator loses data by following the usual advice, so print that advice last.
             *text = format!(
                 "this member cannot mend itself: {why}. Try to change that before you remove it or \
                 restore a backup. The damage: {text}"

@@ -21,7 +21,7 @@
 //! room       waits until a full disk has room
 //! mend       replaces a damaged database
 //! start      one run of the member, from its start to its end
-//! lives      the program: it runs the member again after a full disk or damage
+//! lives      restarts the member after a full disk or damage
 //! check      tells whether the member would start
 //! ```
 

@@ -82,7 +82,7 @@ pub(super) struct Ports {
     config: PortsConfig,
     /// The sockets that nobody serves yet.
     waiting: Vec<Open>,
-    /// These accept connections while the member does not run.
+    /// The acceptors for the time in which the member does not run.
     early: Acceptor,
     early_probes: Acceptor,
     _binder: Binder,
@@ -238,9 +238,9 @@ impl Ports {
         Ok(tasks)
     }
 
-    /// Answers probes for a member that has stopped. Stops when the result is dropped.
+    /// Answers probes for a stopped member, until the result is dropped.
     ///
-    /// It speaks no HTTP/2. So a client of gRPC fails to connect, and sends its calls to other members.
+    /// The ports do not offer HTTP/2. So a gRPC client fails to connect and uses another member.
     pub(super) fn answer_sick(&self, sickness: Sickness) -> io::Result<JoinSet<()>> {
         let mut tasks = JoinSet::new();
         self.answer_probes(|_| true, Some(sickness), &mut tasks)?;

@@ -1,6 +1,7 @@
-//! Waits until a full disk has room again.
+//! Waits until a full disk has free space again.
 //!
-//! The member starts anew afterwards. It never repeats the failed write, because the system may have dropped earlier ones.
+//! The member then restarts. It never retries the failed write, because the operating system may have
+//! dropped earlier writes.
 
 use super::data_dir::wal_dir;
 use super::ports::Ports;
@@ -11,16 +12,17 @@ use std::io;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The room that one commit of the database usually needs.
+/// The free space that one commit of the database usually needs.
 const COMMIT_BYTES: u64 = 4 << 20;
 
-/// How often the member looks at the disk.
+/// The time between two checks of the free space.
 const PERIOD: Duration = Duration::from_millis(500);
-/// The longest pause before the first look. The pause doubles if the disk is soon full again.
+/// The longest pause before the first check of the free space.
 ///
-/// The free bytes can mislead: they show neither a user's quota nor a lack of inodes.
+/// The pause doubles if the disk is soon full again. The number of free bytes can mislead, because it
+/// shows neither a user's quota nor a lack of inodes.
 const PAUSE_MAX: Duration = Duration::from_secs(16);
-/// After this time, a full disk counts as a new fault.
+/// The pause stops doubling and is reset if the disk was not full for this long.
 const MEMORY: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
@@ -30,7 +32,7 @@ pub(super) struct Room {
 }
 
 impl Room {
-    /// Answers probes until a start is worth a try.
+    /// Answers probes until the disk has enough free space for a restart.
     pub(super) async fn wait(&mut self, config: &Config) -> io::Result<()> {
         // The followers replace their leader at once if its port refuses connections.
         let ports = Ports::open_for_clients(config).map_err(io::Error::other)?;

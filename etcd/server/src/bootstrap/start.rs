@@ -48,10 +48,12 @@ pub(super) enum StartError {
     /// The text of a [`NodeError`], with advice.
     #[error("{0}")]
     Node(String),
-    /// The same for a damaged database, which the member may be able to mend. `cause` lacks the advice.
+    /// The database is damaged, and the member may be able to replace it.
+    ///
+    /// `cause` is the error text without the advice for the operator.
     #[error("{text}")]
     Damaged { text: String, cause: String, copy: Option<mend::Staged> },
-    /// The same for a full disk.
+    /// The disk is full.
     #[error("{text}")]
     Full { text: String, cause: String },
     #[error("it has not stopped in time: check its disk. The next start recovers from the log")]
@@ -92,10 +94,10 @@ impl StartError {
     }
 }
 
-/// What outlasts one run of the member.
+/// The state that the process keeps when it restarts the member.
 #[derive(Default)]
 pub(super) struct Process {
-    /// It stays, so that no signal is lost between two runs.
+    /// The signal listener. All runs share it, so no signal is lost during a restart.
     stop_request: Option<BoxFuture<'static, ()>>,
     pub(super) has_started: bool,
 }
@@ -111,7 +113,7 @@ impl Process {
     }
 }
 
-/// Runs the member once. `watch` gets all its disk operations.
+/// Runs the member once, and reports all its disk operations to `watch`.
 pub(super) fn run(
     config: &Config,
     watch: &Arc<DiskWatch>,

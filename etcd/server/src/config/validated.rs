@@ -82,12 +82,12 @@ pub(crate) struct Config {
     /// How many threads serve clients.
     pub(crate) client_threads: usize,
     pub(crate) early_commit: EarlyCommit,
-    /// Whether the member fetches and gives copies to mend a damaged database.
+    /// Whether the member fetches and sends copies that replace a damaged database.
     pub(crate) mends: bool,
 }
 
 impl Config {
-    /// Keeps a later start in this process from removing the members that were added since the first one.
+    /// Turns `--force-new-cluster` off, so that a restart in this process removes no new members.
     pub(crate) const fn end_forcing(&mut self) {
         self.values.founding.force_new_cluster = false;
     }

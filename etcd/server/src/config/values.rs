@@ -161,9 +161,10 @@ pub enum ClusterState {
 }
 
 impl ServiceConfig {
-    /// Returns the largest database that the member accepts from a peer.
+    /// Returns the size of the largest database that the member accepts from a peer.
     ///
-    /// A faulty peer must not fill the disk. A sound one may have a larger quota, or a file beyond its quota.
+    /// A faulty peer must not fill the disk. But a healthy peer may have a larger quota, or a file that
+    /// exceeds its quota.
     pub(crate) fn snapshot_bytes_max(&self) -> u64 {
         self.quota_bytes.saturating_mul(4).max(32 << 30)
     }

@@ -54,7 +54,7 @@ pub struct Applier {
     pub(crate) compacting: Notify,
     /// Since when the next entry has been waiting for a commit, if it does.
     waiting_since: Mutex<Option<Instant>>,
-    /// Set while the member fetches another database, which will need the entries after it.
+    /// Set while the member fetches a copy of the database. The copy needs the later log entries.
     pub(crate) keeps_log: AtomicBool,
     /// The times of leases count from this moment.
     started: Instant,
@@ -271,7 +271,7 @@ impl StateMachine for Applier {
         let delay = |(changes, bytes)| match self.state.has_cluster_change() {
             true => Duration::ZERO,
             false => {
-                // A limit that the operator has set holds in a storm too.
+                // A limit that the operator has set also applies while many leases expire.
                 let is_deferred = changes >= self.pace.changes
                     && self.pace.changes == CommitPace::default().changes
                     && self.has_storm();

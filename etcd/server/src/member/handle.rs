@@ -21,10 +21,11 @@ use std::time::Duration;
 use tokio::sync::{Notify, SetOnce, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// When a waiting call first checks whether its client should use another member, and how often after that.
+/// How long a call waits before it first checks whether the disk hangs.
 ///
-/// A disk counts as hung no sooner. So most calls need only one timer.
+/// The member never reports a hang sooner, so most calls need only one timer.
 const FIRST_CHECK: Duration = Duration::from_secs(2);
+/// The time between the later checks of a waiting call.
 const CHECK_PERIOD: Duration = Duration::from_millis(250);
 
 /// What the services, the peers and the tasks of one member share.

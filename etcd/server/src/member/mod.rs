@@ -3,7 +3,7 @@
 //! ```text
 //! applied      the public form of an outcome
 //! commit_pace  when the database is committed
-//! storm        whether most entries revoke leases
+//! storm        detects that many leases expire at the same time
 //! applier      connects the state to consensus
 //! patch        remembers which patch release of etcd the state follows
 //! server       Server: the node with that state

@@ -1,14 +1,16 @@
-//! Notices that most entries revoke leases.
+//! Detects a storm: a period in which most log entries revoke leases.
 //!
-//! Revocations are small and many. Commits and snapshots that count entries would then follow each other closely, write the
-//! same pages of leases again and again, and delay the syncs of the log. So they wait for a moment. The limits in bytes stay.
+//! The number of entries triggers database commits and snapshots. In a storm, both would run often,
+//! rewrite the same pages, and delay the syncs of the log. So the member postpones both for up to
+//! [`TIME_MAX`]. The byte limit of a commit still applies.
 
 use std::time::Duration;
 
 /// A storm begins when the revocations outnumber the other entries by this many.
 const SURPLUS_MIN: u64 = 1000;
-/// How long a storm counts, and how long the commits and snapshots then have before the next one.
+/// How long a storm postpones commits and snapshots.
 const TIME_MAX: Duration = Duration::from_secs(5);
+/// The shortest time between two storms. The postponed commits and snapshots run in this time.
 const BREAK: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]

@@ -1,4 +1,4 @@
-//! Gives a damaged member a copy of the database, in parts.
+//! Sends a copy of the database to a member whose own database is damaged.
 //!
 //! ```text
 //! damaged member                       healthy member
@@ -8,7 +8,7 @@
 //!       ── COPY_PART, until one is empty ──▶
 //! ```
 //!
-//! Raft sends a snapshot only to a member's own address. The call back gives a copy the same protection.
+//! Raft sends a snapshot only to a member's own address. The callback gives a copy the same protection.
 
 use super::client::PeerClient;
 use super::protocol::{COPY, COPY_PART, MENDING, in_time, malformed, post};
@@ -28,12 +28,17 @@ use tokio::sync::{Mutex, mpsc};
 use tokio::time::{sleep, timeout};
 use tracing::info;
 
-/// The size of a part. The transport must send it within its timeout for writes, also on a slow link.
+/// How many bytes of the database one response carries.
+///
+/// The transport must send the response within its write timeout, also on a slow link.
 const PART_BYTES: u64 = 1 << 20;
-/// Each side gives up after this time without a part. The copy keeps the file from reusing its pages.
+/// Both members cancel a transfer that makes no progress for this long.
+///
+/// The limit is needed because the sender's database cannot reuse pages during a transfer.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
-/// The header with the token in the call back, and the body that confirms it.
+/// The header that carries the token in the callback.
 const TOKEN: &str = "X-Raftwire-Token";
+/// The response body with which the damaged member confirms the token.
 const CONFIRMED: &str = "mending";
 
 /// The body of a request to [`COPY`] and to [`COPY_PART`].
@@ -74,7 +79,7 @@ impl CopyRequest {
         Ok(i64::decode(self.send(client, urls, COPY).await?)?)
     }
 
-    /// Returns the part at `offset`. An empty one ends the copy.
+    /// Fetches the bytes of the database copy at `offset`. Returns no bytes at the end of the copy.
     pub(crate) async fn part(
         &self,
         client: &PeerClient,
@@ -107,7 +112,7 @@ impl CopyRequest {
     }
 }
 
-/// Answers the call back of a healthy member while this one runs.
+/// Answers the callback of a healthy member while this member runs.
 pub(super) fn answer_call_back(member: &Member, request: &HttpRequest) -> HttpResponse {
     match (&*member.copy_token.borrow(), request.head.headers.get(TOKEN)) {
         (Some(own), Some(other)) if is_same(own, other) => HttpResponse::new(200, CONFIRMED),
@@ -119,7 +124,7 @@ fn is_same(token: &str, other: &[u8]) -> bool {
     aws_lc_rs::constant_time::verify_slices_are_equal(token.as_bytes(), other).is_ok()
 }
 
-/// The copies that this member gives, at most one for each other member.
+/// The database copies that this member is sending, at most one to each other member.
 #[derive(Debug, Default)]
 pub(super) struct Copies(Mutex<BTreeMap<u64, Arc<Transfer>>>);
 
@@ -131,7 +136,7 @@ struct Transfer {
 
 #[derive(Debug)]
 struct Progress {
-    /// The part that was sent last, with its offset. The member asks for it again if the response is lost.
+    /// The offset and bytes of the last response. The receiver retries if that response is lost.
     last: Option<(u64, Bytes)>,
     parts: mpsc::Receiver<Result<Bytes, Error>>,
 }
@@ -204,7 +209,7 @@ impl Copies {
     }
 }
 
-/// Asks the member's own address whether the request is from there.
+/// Asks the damaged member, at its registered address, whether it has sent the request.
 async fn call_back(member: &Member, request: &CopyRequest) -> Option<()> {
     let urls = member.cluster().peer_urls(MemberId(request.member));
     let call = Request::get(MENDING).header(TOKEN, &request.token).body(Bytes::new()).ok()?;

@@ -7,7 +7,7 @@
 //! versions        tells and asks the releases of the members
 //! patches         asks which patch release the members of etcd run
 //! hashes          asks the other members for hashes of their data
-//! vitals          tells and asks how healthy a member is
+//! vitals          exchanges health reports with other members
 //! copies          gives a damaged member a copy of the database
 //! leader          forwards the requests that only the leader can answer
 //! learners        refuses promotions that old releases of etcd would refuse

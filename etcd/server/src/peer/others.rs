@@ -29,7 +29,7 @@ impl Others {
         Self { member, client }
     }
 
-    /// Returns the other members of this moment.
+    /// Returns the other members of the current configuration.
     pub(crate) fn peers(&self) -> Peers<'_> {
         let Self { member, client } = self;
         Peers { client, cluster_id: member.cluster_id, urls: member.cluster().others(member.id) }
@@ -44,7 +44,7 @@ impl Others {
     }
 }
 
-/// Some members of a cluster. A member that does not run can ask them too.
+/// A set of members to send requests to. It also works while the local member is stopped.
 #[derive(Clone, Debug)]
 pub(crate) struct Peers<'a> {
     pub(crate) client: &'a PeerClient,
@@ -53,7 +53,7 @@ pub(crate) struct Peers<'a> {
 }
 
 impl Peers<'_> {
-    /// Sends a request to all of them at the same time. Returns the response of each.
+    /// Sends a request to all these members at the same time. Returns each member's response.
     pub(super) async fn ask(
         &self,
         request: http::Result<Request<Bytes>>,

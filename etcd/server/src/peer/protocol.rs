@@ -28,9 +28,11 @@ pub(super) const KEEP_ALIVE: &str = "/leases";
 pub(super) const RENEW_MANY: &str = "/raftwire/leases";
 /// Asks how healthy a member is.
 pub(super) const VITALS: &str = "/raftwire/vitals";
-/// Begins a copy of the database, asks for its next part, and asks a damaged member whether it wants a copy.
+/// Starts the transfer of a database copy.
 pub(super) const COPY: &str = "/raftwire/copy";
+/// Fetches the next part of a database copy.
 pub(super) const COPY_PART: &str = "/raftwire/copy/part";
+/// Asks a damaged member whether it has requested a copy.
 pub(super) const MENDING: &str = "/raftwire/mending";
 
 pub(super) const CLUSTER_ID: &str = "X-Etcd-Cluster-ID";

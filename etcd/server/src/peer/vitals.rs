@@ -1,4 +1,6 @@
-//! Tells and asks how healthy a member is. A healthy cluster never asks, except during a storm of expired leases.
+//! Reports this member's health, and asks other members for their health.
+//!
+//! A healthy cluster sends these requests only while many leases expire.
 
 use super::others::Others;
 use super::protocol::{DOWNGRADE, VITALS};
@@ -9,7 +11,9 @@ use prost::Message;
 use raftwire::MemberId;
 use std::time::Duration;
 
-/// A member whose disk operation has waited this long may be about to hang, so it does not count as well.
+/// A member reports itself as unhealthy once a disk operation has waited this long.
+///
+/// Such a disk may be about to hang.
 const WAIT_MAX: Duration = Duration::from_millis(500);
 /// A member has half an election timeout to answer, but at least this time.
 const ANSWER_TIME_MIN: Duration = Duration::from_millis(500);
@@ -17,16 +21,16 @@ const ANSWER_TIME_MIN: Duration = Duration::from_millis(500);
 /// The body of a response from [`VITALS`].
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub(crate) struct Vitals {
-    /// The member is not damaged, and its disk does not hang. It may be slow.
+    /// The member is not damaged, and its disk does not hang. The disk may still be slow.
     #[prost(bool, tag = "1")]
     pub(crate) is_well: bool,
-    /// A high estimate of the log's next sync. It is missing if the member has not written of late.
+    /// A high estimate of the duration of the log's next sync. Missing if the log was idle.
     #[prost(uint64, optional, tag = "2")]
     pub(crate) sync_us: Option<u64>,
     /// Whether a damaged member may fetch a copy of the database.
     #[prost(bool, tag = "3")]
     pub(crate) gives_copies: bool,
-    /// Whether its disk has stalled of late. A sick disk looks well between two operations.
+    /// Whether the disk has stalled recently. A faulty disk looks healthy between two operations.
     #[prost(bool, tag = "4")]
     pub(crate) has_stalled: bool,
 }

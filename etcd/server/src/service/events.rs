@@ -11,7 +11,9 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The pause between two steps of a watch that is far behind. Without it, the watch would keep its thread from other calls.
+/// The pause between two history reads of a watch that is far behind.
+///
+/// The pause lets other calls run on the same thread.
 const HISTORY_PAUSE: Duration = Duration::from_millis(1);
 
 /// The responses to the watches of one stream.
@@ -19,7 +21,7 @@ pub(super) struct Events {
     member: Arc<Member>,
     share: Arc<Share>,
     stream: Arc<WatchStream>,
-    /// A step that waits for the disk, or the pause after a long step.
+    /// The pending read of events from the disk, or the pause after a large read.
     reading: Option<BoxFuture<'static, Result<Option<WatchResponse>, Error>>>,
 }
 

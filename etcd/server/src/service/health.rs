@@ -39,7 +39,7 @@ impl Health {
         Ok(response(serves(&self.kv.member)))
     }
 
-    /// Returns a stream that stays open, and tells each change of the health.
+    /// Returns a stream that stays open and reports each change of the member's health.
     pub(super) async fn watch(
         &self,
         caller: &Caller,

@@ -44,7 +44,7 @@ pub(crate) struct State {
     pub(super) has_alarm: AtomicBool,
     saves_term: AtomicBool,
     has_cluster_change: AtomicBool,
-    /// How many leases were revoked since the last look.
+    /// How many leases were revoked since the last call of `take_revocations`.
     revocations: AtomicU64,
     tokens: Mutex<Tokens>,
     /// The cost of the hashes that this member makes of plain passwords in the log.

@@ -17,15 +17,19 @@ const PERIOD: Duration = Duration::from_millis(100);
 const PERIOD_MAX: Duration = Duration::from_secs(1);
 /// How many expired leases are revoked in a period. So there are 1000 in a second, as in etcd.
 const ETCD_BATCH: usize = 100;
-/// After this many batches, the leader waits until the members of etcd have applied them, but not for long.
+/// How many batches of revocations the leader proposes before it waits for etcd members.
 const ETCD_LAG_BATCHES: u32 = 5;
+/// How long the leader waits for etcd members to apply the revocations.
 const ETCD_WAIT_MAX: Duration = Duration::from_secs(5);
-/// After this many batches, the leader asks again which members run etcd.
+/// How many batches of leases the leader revokes before it checks again which members run etcd.
 const BATCHES_MAX: u32 = 300;
-/// The size of a batch if all members keep up. Each batch costs two round trips without revocations.
+/// How many leases a batch revokes if no member runs etcd.
+///
+/// Batches are large, because the leader waits for two round trips between them.
 const STORM_BATCH: usize = 20_000;
-/// A client's write waits only for one small step of revocations. These allow 26 000 in a second.
+/// How many revocations the leader proposes at once. A client's write waits behind only these.
 const STEP_LEASES: usize = 26;
+/// The time between two groups of revocations. The leader revokes up to 26 000 leases a second.
 const STEP_TIME: Duration = Duration::from_millis(1);
 /// How many revocations may be in progress. That leaves a quarter of the log's 2048 open proposals to clients.
 const OPEN_MAX: usize = 1536;
@@ -61,8 +65,8 @@ pub(super) async fn run(member: &Member, others: &Others) {
 
 /// Revokes expired leases in batches, until few are left.
 ///
-/// etcd commits its database after each revocation. If it fell far behind, it would refuse the writes of its clients.
-/// So beside etcd the batches stay small, and the leader waits for it.
+/// etcd commits its database after each revocation, and refuses writes if it falls far behind. So in a
+/// cluster with etcd members, the leader uses small batches and waits for those members.
 async fn revoke_expired(member: &Member, others: &Others, term: u64) {
     let (mut count_max, mut awaited, mut open) = (ETCD_BATCH, Vec::new(), JoinSet::new());
     for batch in 0..BATCHES_MAX {

@@ -1,4 +1,4 @@
-//! Watches the disk of this member. If it is sick, gives the leadership and the clients to healthier members.
+//! Moves the leadership and the clients to other members while the disk is slow or hangs.
 //!
 //! | the disk | the member |
 //! |---|---|
@@ -17,22 +17,25 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-/// The time between two checks of a healthy disk, of one that may be falling sick, and of a sick one.
+/// The time between two checks of a healthy disk.
 const CALM_PERIOD: Duration = Duration::from_secs(1);
+/// The time between two checks after a slow disk operation.
 const ALERT_PERIOD: Duration = Duration::from_millis(100);
+/// The time between two checks of a disk that is known to be slow or hung.
 const SICK_PERIOD: Duration = Duration::from_millis(300);
 
-/// An operation hangs after two election timeouts, but not before this time.
+/// The shortest wait that the member treats as a hang. The usual limit is two election timeouts.
 const HANG_TIME_MIN: Duration = Duration::from_secs(2);
-/// Beside a disk that hangs, a member is stuck if a committed entry has waited this long.
+/// A member with a hung disk is stuck once a committed entry stays unapplied for this long.
 const STUCK_TIME: Duration = Duration::from_millis(500);
 /// How many times as fast a successor must sync as a slow leader.
 const SPEEDUP_MIN: u32 = 4;
 
-/// The first and the longest pause between two handovers of a member that can still serve.
+/// The first pause between two leadership transfers of a member that can still serve.
 ///
 /// The pause doubles each time, because a new leader gives all leases their full time again.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
+/// The longest pause between two leadership transfers.
 const PAUSE_MAX: Duration = Duration::from_secs(3600);
 
 pub(super) async fn run(member: &Member, others: &Others) {
@@ -110,7 +113,8 @@ fn others_serve(
     reports: &[(MemberId, Report)],
     quorum: usize,
 ) -> bool {
-    // The disk of an etcd may hang too. So etcd counts only once calls time out here anyway.
+    // An etcd member does not report whether its disk hangs. So send clients to etcd only once their
+    // calls time out here.
     let counts_etcd = member.health.disk.waits().any >= member.timeout;
     let serves = |it: Report| if counts_etcd { it.may_be_well() } else { it.well().is_some() };
     // While only the database hangs, this member is still part of the quorum.
@@ -133,7 +137,7 @@ fn healthier_voters(
         Some(Sickness::SlowLog) => {
             sync_time(report).zip(own).is_some_and(|(other, own)| other <= own / SPEEDUP_MIN)
         }
-        // A member of etcd does not tell its health. It is better only than a member that is not ready.
+        // An etcd member does not report its health. Choose it only if this member is not ready.
         Some(_) if condition.is_unready => report.may_be_well(),
         Some(_) => sync_time(report).is_some_and(|time| time < SLOW_SYNC),
     });
@@ -157,7 +161,7 @@ fn publish(member: &Member, new: Condition) {
     warn!(cause = sickness.name(), ?took, "this member is sick: {what}. Check its disk");
 }
 
-/// Keeps the leadership from following a sickness that moves from disk to disk.
+/// Limits the rate of leadership transfers, in case the disks are slow in turn.
 #[derive(Default)]
 struct Handovers {
     /// When this member last handed over, and the pause after that.

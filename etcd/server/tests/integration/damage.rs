@@ -1,4 +1,6 @@
-//! A damaged member stops answering, and the others go on. If it may, it then mends itself.
+//! A damaged member stops answering, and the other members go on.
+//!
+//! If mending is allowed, the damaged member then replaces its database.
 
 use crate::support::{
     Cluster, Member, Program, check_dir, http_get, http_send, tests_with_etcd, until, until_true,

@@ -29,7 +29,7 @@ pub(super) enum Fault {
     Pause,
     /// No sync returns. Needs strace, and the permission to trace
     HungLog,
-    /// Each sync takes 300 ms. Needs the same
+    /// Each sync takes 300 ms. Needs strace, and the permission to trace
     SlowDisk,
 }
 

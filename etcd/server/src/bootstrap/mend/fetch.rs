@@ -17,8 +17,9 @@ use tokio::time::sleep;
 
 /// How long a member may take to list the members.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
-/// How long a member of etcd gets to reach the revision of the copy, and to hash its whole database.
+/// How long an etcd member may take to reach the revision of the copy.
 const ETCD_LAG: Duration = Duration::from_secs(1);
+/// How long an etcd member may take to hash its whole database.
 const ETCD_HASH_TIME_MAX: Duration = Duration::from_secs(120);
 
 type Addresses = BTreeMap<MemberId, Vec<PeerUrl>>;
@@ -32,7 +33,7 @@ pub(super) struct Fetcher<'a> {
     pub(super) request: CopyRequest,
 }
 
-/// What the other members have at the revision of the copy.
+/// The hashes of the other members at the revision of the copy.
 struct Hashes {
     revision: i64,
     running: Vec<(MemberId, Running)>,
@@ -63,7 +64,9 @@ impl Fetcher<'_> {
         Err(MendError::NoCopy(refusals.join("; ")))
     }
 
-    /// Returns the other members that answer. The log may lack the newest ones, so the `known` ones list them.
+    /// Returns the other members that answer.
+    ///
+    /// Asks the `known` members for the member list, because the local log may lack new members.
     async fn find_peers(&self, known: &Addresses) -> Result<Peers<'_>, MendError> {
         let owner = self.owner;
         let ask = async |urls: &Vec<PeerUrl>| {
@@ -78,7 +81,7 @@ impl Fetcher<'_> {
             answers.iter().flatten().map(|it| it.iter().filter(|it| !it.is_learner).count()).min();
         let urls: Addresses =
             others.into_iter().zip(answers).filter_map(|(it, list)| list.and(Some(it))).collect();
-        // This only saves a useless transfer. `check` decides.
+        // Skip the transfer if no majority can confirm the copy. `check` makes the final decision.
         if urls.len() <= voters.unwrap_or(0) / 2 {
             return Err(MendError::NoMajority);
         }

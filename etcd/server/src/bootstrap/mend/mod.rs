@@ -35,12 +35,12 @@ use thiserror::Error;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
-/// How often a stopped member tries to get a copy. That outlasts an election.
+/// How many times a stopped member asks for a copy. The attempts last longer than an election.
 const ATTEMPTS: u32 = 4;
 const PAUSE: Duration = Duration::from_secs(1);
 /// A running member doubles the pause after each failed transfer, up to this time.
 const PAUSE_MAX: Duration = Duration::from_secs(600);
-/// How often the member looks whether the operator has moved the damaged file away.
+/// The time between two checks whether the operator has removed the damaged file.
 const FILE_PERIOD: Duration = Duration::from_secs(10);
 
 /// Why the member does not mend itself.
@@ -68,7 +68,9 @@ pub(super) enum MendError {
     Io(#[from] io::Error),
 }
 
-/// Waits until the running member is damaged, and has fetched a copy. The cluster keeps its vote meanwhile.
+/// Waits until the running member has found damage and fetched a copy of the database.
+///
+/// The member keeps voting during the transfer.
 pub(super) async fn await_copy(config: &Config, assembly: &Assembly) -> Staged {
     let (mut pause, mut logged) = (PAUSE, String::new());
     await_damage(config, &assembly.member).await;
@@ -94,7 +96,7 @@ pub(super) async fn await_copy(config: &Config, assembly: &Assembly) -> Staged {
     }
 }
 
-/// Waits for damage. Meanwhile the metric follows the file of an earlier mending.
+/// Waits for damage. Meanwhile keeps the metric for a leftover `db.damaged` up to date.
 async fn await_damage(config: &Config, member: &Member) {
     let (disk, kept) = (config.world.disk(), member.state().file.with_file_name(DAMAGED));
     while disk.open_to_read(&kept).is_ok() {
@@ -114,7 +116,7 @@ async fn fetch_while_running(config: &Config, assembly: &Assembly) -> Result<Sta
     let (owner, commit) =
         (Metadata { member: member.id.0, cluster: cluster_id }, member.status().commit);
     let copy = Fetcher { config, owner, commit, client, request }.fetch(&urls).await?;
-    // The disk may have damaged the log too. The member then does better to run on.
+    // The log may be damaged too. The member could then not restart, so it must keep running.
     let mut dir = copy.data_dir(config);
     dir.is_held = true;
     dir.check()?;
@@ -150,11 +152,11 @@ fn check_allowed(config: &Config) -> Result<(), MendError> {
     }
 }
 
-/// Mends the directory of a member that does not run. It may have fetched a copy before it stopped.
+/// Replaces the database of a stopped member. Uses the `fetched` copy if that is still valid.
 pub(super) async fn run(config: &Config, fetched: Option<Staged>) -> Result<(), MendError> {
     let dir = DataDir::new(config, config.world.disk());
     let _locked = config.world.disk().open_database(&dir.database)?;
-    // A snapshot of the leader may have overtaken that copy.
+    // The leader may have sent a snapshot that is newer than the fetched copy.
     let copy = match fetched.filter(|copy| copy.data_dir(config).check().is_ok()) {
         Some(copy) => copy,
         None => fetch_while_stopped(config, &dir).await?,

@@ -1,4 +1,4 @@
-//! The file with the copy, and how it takes the place of the damaged database.
+//! Stores the fetched copy in a file, and replaces the damaged database with that file.
 
 use super::MendError;
 use crate::bootstrap::data_dir::DataDir;
@@ -14,8 +14,9 @@ use tracing::warn;
 
 /// The damaged database, after the member has mended itself.
 pub(super) const DAMAGED: &str = "db.damaged";
-/// The copy before and after its last check. A start removes files that begin with `tmp`.
+/// The file name of a copy before its last check. A start removes files that begin with `tmp`.
 const FETCHED: &str = "tmp-fetched-db";
+/// The file name of a copy that has passed all checks.
 const CHECKED: &str = "tmp-checked-db";
 
 /// A copy beside the damaged database. Dropping it removes the file.
@@ -42,7 +43,8 @@ impl Staged {
     /// Replaces the database, if the member would start with this copy.
     pub(super) fn install(self, config: &Config) -> Result<(), MendError> {
         let (disk, mut dir) = (&*self.disk, self.data_dir(config));
-        // The copy does not show whether etcd has run here. If it has, it must be able to return.
+        // The copy does not show whether etcd has used this directory. A rollback to etcd must stay
+        // possible.
         if dir.check()?.is_some_and(|it| it.version < Some(ClusterVersion::NEWEST)) {
             ReleaseChoice::hold(disk, &config.data_dir())?;
         }

@@ -1,11 +1,11 @@
-//! Answers probes while the member itself does not run. It is alive, and not ready.
+//! Answers probes while the member does not run. Liveness passes and readiness fails.
 
 use crate::member::health::Sickness;
 use crate::metrics::text_of_stopped;
 use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue};
 use hyper::{Response, StatusCode, Uri};
 
-/// Without a sickness, the member waits for the other founders.
+/// Answers a probe. `sickness` is `None` while the member waits for the other founders.
 pub(super) fn answer(uri: &Uri, sickness: Option<Sickness>) -> Response<String> {
     const DOWN: StatusCode = StatusCode::SERVICE_UNAVAILABLE;
     let mut query = uri.query().unwrap_or_default().split('&');

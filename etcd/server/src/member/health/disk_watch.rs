@@ -1,6 +1,7 @@
-//! Records the disk operations in progress, and the times of the log's syncs.
+//! Records the disk operations in progress, and the durations of the log's syncs.
 //!
-//! Only the disk counts. A long request also stops the member for a while, but it would stop any other member too.
+//! The member measures only the disk. A long request also blocks the member, but that request would
+//! block any other member too.
 
 use super::sync_times::SyncTimes;
 use std::io::ErrorKind;
@@ -11,8 +12,9 @@ use tokio::time::Instant;
 /// A healthy disk writes at least 16 MB in a second. So the size of a write alone does not make it slow.
 const BYTES_PER_MICROSECOND: u64 = 16;
 
-/// An operation that takes this long is a stall. The member remembers it over several commits of its database.
+/// A disk operation that takes this long is a stall.
 const STALL: Duration = Duration::from_secs(1);
+/// How long the member remembers a stall. The time covers several commits of the database.
 const STALL_MEMORY: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,13 +33,13 @@ pub(crate) struct Waits {
     pub(crate) database: Duration,
 }
 
-/// Each file of a [watched disk](Self::watch) holds a reference to this.
+/// The record of a disk's operations. Each file of a [watched disk](Self::watch) refers to it.
 #[derive(Debug, Default)]
 pub(crate) struct DiskWatch(Mutex<Records>);
 
 #[derive(Debug, Default)]
 struct Records {
-    /// The operations in progress, with their beginnings. A thread has at most one.
+    /// The operations in progress, with their start times. Each thread has at most one operation.
     running: Vec<(Operation, Instant)>,
     syncs: SyncTimes,
     last_stall: Option<Instant>,
@@ -80,7 +82,7 @@ impl DiskWatch {
         self.records().database_error = Some(kind);
     }
 
-    /// Returns the last error of a database's file. The store's later errors have only its text.
+    /// Returns the last I/O error of a database file. The store keeps only the text of that error.
     pub(crate) fn database_error(&self) -> Option<ErrorKind> {
         self.records().database_error
     }
@@ -101,7 +103,7 @@ impl DiskWatch {
         waits
     }
 
-    /// Returns the times of the log's syncs, if there were any of late.
+    /// Returns the durations of the log's recent syncs, or `None` if the log was idle.
     pub(crate) fn syncs(&self) -> Option<SyncTimes> {
         let now = Instant::now();
         self.records().syncs.at(now)

@@ -1,8 +1,8 @@
-//! How well this member is. The task `sickness` decides that, and the services act on it.
+//! The health of this member. The task `sickness` sets the state, and the services read it.
 //!
 //! ```text
-//! sync_times   whether the syncs of the log are slow
-//! disk_watch   what the member knows about its disk operations
+//! sync_times   decides whether the syncs of the log are slow
+//! disk_watch   records the disk operations and their durations
 //! watched      a disk that reports its operations
 //! ```
 
@@ -51,7 +51,7 @@ pub(crate) struct Condition {
     pub(crate) is_stuck: bool,
     /// The member refuses calls and ends its streams, because other members can serve them.
     pub(crate) sends_clients_away: bool,
-    /// The member fails its liveness too.
+    /// The member fails its liveness probe.
     pub(crate) needs_restart: bool,
 }
 

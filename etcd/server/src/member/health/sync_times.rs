@@ -1,16 +1,18 @@
-//! Decides whether the syncs of the log are slow. No single sync changes the answer.
+//! Decides whether the syncs of the log are slow. One slow sync is never enough.
 
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A longer sync is slow. etcd's manual asks for 10 ms, and a healthy spinning disk stays below this too.
+/// A sync that takes longer than this is slow.
+///
+/// etcd's manual asks for 10 ms. A healthy spinning disk also stays below this limit.
 pub(crate) const SLOW_SYNC: Duration = Duration::from_millis(50);
 /// The log is slow once the slow syncs outnumber the fast ones by this many, over at least [`SLOW_SPAN`].
 const SLOW_SCORE: u32 = 4;
 const SLOW_SPAN: Duration = Duration::from_millis(1400);
-/// This many fast syncs in a row end any slowness.
+/// The highest score. After this many fast syncs in a row, the log is no longer slow.
 const SCORE_MAX: u32 = 8;
-/// After this time without a sync, the earlier ones say nothing about the disk.
+/// The member discards its measured sync times if the log was idle for this long.
 const MEMORY: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -18,9 +20,9 @@ pub(crate) struct SyncTimes {
     /// The last syncs, newest first.
     recent: [Duration; 5],
     last_end: Option<Instant>,
-    /// A slow sync adds one, and a fast one takes one away.
+    /// Rises by 1 for each slow sync, and falls by 1 for each fast sync.
     score: u32,
-    /// When the score last left 0.
+    /// When the score last rose above 0.
     slow_since: Option<Instant>,
     is_slow: bool,
 }
@@ -57,7 +59,7 @@ impl SyncTimes {
         self.score > 0 && !self.is_slow
     }
 
-    /// Returns a low estimate of the next sync, if even that is slow.
+    /// Returns a low estimate of the next sync's duration, or `None` if the estimate is fast.
     pub(crate) fn slow_estimate(&self) -> Option<Duration> {
         Some(self.median().min(self.recent[0])).filter(|time| self.is_slow && *time >= SLOW_SYNC)
     }

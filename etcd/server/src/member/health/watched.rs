@@ -1,6 +1,7 @@
-//! A disk and its files, which report each operation that may block to a [`DiskWatch`].
+//! Wraps a disk and its files, and reports each blocking operation to a [`DiskWatch`].
 //!
-//! Each method must be passed on, because a trait's default would hide that of the real disk.
+//! The wrappers must forward every method. Otherwise the trait's default method would run instead of
+//! the real disk's method.
 
 use super::disk_watch::{DiskWatch, Operation};
 use raftwire_storage::disk::{Disk, DiskError, File};

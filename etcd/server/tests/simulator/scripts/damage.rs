@@ -50,7 +50,7 @@ pub(super) fn flip(host: &Host) {
     disk.open(path).unwrap().write_durably_at(&wrong, 0).unwrap();
 }
 
-/// Leaves the file of an earlier mending.
+/// Creates `db.damaged`. A member does not replace its database while that file exists.
 fn forbid_mending(host: &Host) {
     let (disk, path) = (host.drive.disk(), Path::new(DATABASE).with_extension("damaged"));
     disk.create(&path).unwrap();

@@ -147,7 +147,7 @@ fn a_member_whose_log_has_lost_entries_does_not_mend_itself() {
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_loss_of_power_at_any_step_only_delays_the_mending() {
-    // The start and the mending together change fewer names than this.
+    // An upper limit for the directory changes during one start with mending.
     const STEPS: u32 = 24;
     run_seeds(STEPS.into(), |case| {
         run(3, "--snapshot-count=3", async |cluster| {

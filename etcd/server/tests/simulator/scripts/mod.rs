@@ -11,7 +11,7 @@
 //! quota      a full database, and stalled backups
 //! memory     queues stay within their limits when a client, a follower or a disk stands still
 //! damage     a member with damaged files stops serving
-//! mending    it replaces a damaged database
+//! mending    a member replaces its damaged database
 //! sickness   a member with a slow, hung or full disk steps aside
 //! tasks      automatic compaction, progress of watches, and downgrades
 //! upkeep     commits, a forced start, compactions and defragmentation, at short and long heartbeats

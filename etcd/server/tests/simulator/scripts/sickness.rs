@@ -80,7 +80,7 @@ fn nobody_steps_aside_while_all_disks_are_sick_or_after_a_few_slow_syncs() {
                     delay_syncs(&[leader], Duration::ZERO);
                     sleep(ms(600)).await;
                 }
-                // The others are faster, but not clearly.
+                // The other disks are faster, but not fast enough for a leadership transfer.
                 delay_syncs(&all, ms(100));
                 delay_syncs(&[leader], ms(300));
                 sleep(ms(15_000)).await;
