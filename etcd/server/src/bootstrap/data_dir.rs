@@ -77,6 +77,11 @@ struct Checked {
     is_from_etcd: bool,
 }
 
+/// Returns the directory of the snapshots and the database.
+pub(super) fn snap_dir(config: &Config) -> PathBuf {
+    config.data_dir().join("member/snap")
+}
+
 /// Returns the directory of the log.
 pub(super) fn wal_dir(config: &Config) -> PathBuf {
     config.founding.wal_dir.clone().unwrap_or_else(|| config.data_dir().join("member/wal"))
@@ -85,7 +90,7 @@ pub(super) fn wal_dir(config: &Config) -> PathBuf {
 impl DataDir {
     pub(super) fn new(config: &Config, disk: Arc<dyn Disk>) -> Self {
         let dir = config.data_dir();
-        let (wal, snap) = (wal_dir(config), dir.join("member/snap"));
+        let (wal, snap) = (wal_dir(config), snap_dir(config));
         let (is_forced, founds_alone) = (config.founding.force_new_cluster, config.founds_alone());
         let (is_alone, is_held, unapplied) = (None, false, Unapplied::default());
         let database = snap.join("db");

@@ -3,7 +3,7 @@
 //! The member then restarts. It never retries the failed write, because the operating system may have
 //! dropped earlier writes.
 
-use super::data_dir::wal_dir;
+use super::data_dir::{snap_dir, wal_dir};
 use super::ports::Ports;
 use crate::config::Config;
 use crate::member::health::Sickness;
@@ -40,7 +40,7 @@ impl Room {
         let recent = self.last.filter(|(end, _)| end.elapsed() < MEMORY);
         let pause = recent.map_or(PERIOD, |(_, pause)| (2 * pause).min(PAUSE_MAX));
         sleep(pause).await;
-        let (wal, snap) = (wal_dir(config), config.data_dir().join("member/snap"));
+        let (wal, snap) = (wal_dir(config), snap_dir(config));
         let begin = Instant::now();
         // A small disk may never have room for another segment, and the member may not need one for long.
         let for_log = || if begin.elapsed() + pause < PAUSE_MAX { SEGMENT_BYTES } else { 0 };

@@ -7,7 +7,7 @@ use super::{numbers, urls};
 use clap::Arg;
 use std::any::TypeId;
 use std::collections::HashSet;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 
 /// The flags for which etcd takes an empty text as it is. The id of the cluster depends on both.
@@ -132,6 +132,14 @@ pub(super) fn switch(text: &str) -> &str {
         "true" | "t" | "yes" | "y" | "on" | "1" => "true",
         "false" | "f" | "no" | "n" | "off" | "0" => "false",
         _ => text,
+    }
+}
+
+/// Parses a boolean environment variable. Returns `None` if the value is invalid.
+pub(super) fn switch_variable(value: Option<&OsStr>, default: bool) -> Option<bool> {
+    match switch(unquoted(value.unwrap_or_default().to_str()?)) {
+        "" => Some(default),
+        word => word.parse().ok(),
     }
 }
 

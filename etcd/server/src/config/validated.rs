@@ -4,7 +4,7 @@ use super::host::Host;
 use super::secrets::shown;
 use super::settings::Settings;
 use super::source::{Given, origin};
-use super::spelling::{switch, unquoted};
+use super::spelling::{switch, switch_variable, unquoted};
 use super::urls;
 use super::values::versions::CLUSTER_VERSION;
 use super::values::{ClusterState, REQUEST_BYTES_MAX, Values};
@@ -230,12 +230,8 @@ fn early_commit(variable: Option<OsString>) -> Result<EarlyCommit, ConfigError> 
 }
 
 fn mends(variable: Option<OsString>) -> Result<bool, ConfigError> {
-    let text = variable.as_deref().unwrap_or_default().to_string_lossy();
-    match switch(unquoted(&text)) {
-        "" | "true" => Ok(true),
-        "false" => Ok(false),
-        _ => Err(ConfigError::Mend(shown(&text))),
-    }
+    switch_variable(variable.as_deref(), true)
+        .ok_or_else(|| ConfigError::Mend(shown(&variable.unwrap_or_default().to_string_lossy())))
 }
 
 #[cfg(test)]

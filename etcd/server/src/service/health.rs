@@ -65,7 +65,7 @@ impl Health {
         let condition = member.health.condition();
         match check {
             Check::Alive | Check::Read { .. } if condition.needs_restart => Err(Error::HungDisk),
-            Check::Read { serializable: false } if condition.is_unready => Err(Error::HungDisk),
+            Check::Read { serializable: false } if condition.is_unready() => Err(Error::HungDisk),
             Check::Leader => member.status().leader.map(drop).ok_or(Error::NoLeader),
             Check::Alive => match self.read(true).await {
                 Err(Error::Damaged) => Ok(()),

@@ -43,7 +43,7 @@ pub(super) async fn run(member: &Member, others: &Others) {
     loop {
         let waits = member.health.disk.waits();
         let mut condition = examiner.examine(member, waits);
-        let is_due = condition.is_unready || handovers.is_due(Instant::now());
+        let is_due = condition.is_unready() || handovers.is_due(Instant::now());
         let wants_successor = is_due
             && leadership::leads(member)
             && matches!(condition.sickness, Some(Sickness::SlowLog | Sickness::HungDatabase));
@@ -101,8 +101,7 @@ impl Examiner {
             let is_slow = member.health.disk.syncs().is_some_and(|it| it.is_slow());
             (is_slow.then_some(Sickness::SlowLog), false)
         };
-        let is_unready = is_stuck || needs_restart;
-        Condition { sickness, is_unready, is_stuck, needs_restart, sends_clients_away: false }
+        Condition { sickness, is_stuck, needs_restart, sends_clients_away: false }
     }
 }
 
@@ -138,7 +137,7 @@ fn healthier_voters(
             sync_time(report).zip(own).is_some_and(|(other, own)| other <= own / SPEEDUP_MIN)
         }
         // An etcd member does not report its health. Choose it only if this member is not ready.
-        Some(_) if condition.is_unready => report.may_be_well(),
+        Some(_) if condition.is_unready() => report.may_be_well(),
         Some(_) => sync_time(report).is_some_and(|time| time < SLOW_SYNC),
     });
     reports.sort_by_key(|(_, it)| (it.well().is_none(), sync_time(it).unwrap_or(Duration::MAX)));

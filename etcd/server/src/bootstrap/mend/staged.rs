@@ -1,7 +1,7 @@
 //! Stores the fetched copy in a file, and replaces the damaged database with that file.
 
 use super::MendError;
-use crate::bootstrap::data_dir::DataDir;
+use crate::bootstrap::data_dir::{DataDir, snap_dir};
 use crate::config::Config;
 use crate::member::ReleaseChoice;
 use crate::state::ClusterVersion;
@@ -29,7 +29,7 @@ pub(in crate::bootstrap) struct Staged {
 
 impl Staged {
     pub(super) fn new(config: &Config, source: MemberId) -> Self {
-        let path = config.data_dir().join("member/snap").join(FETCHED);
+        let path = snap_dir(config).join(FETCHED);
         Self { disk: config.world.disk(), path, source }
     }
 

@@ -4,7 +4,7 @@ pub(crate) mod gates;
 
 use super::parsers::{duration, duration_or};
 use crate::config::shown;
-use crate::config::spelling::{switch, unquoted};
+use crate::config::spelling::switch_variable;
 use clap::{Args, ValueEnum};
 use gates::Gates;
 use std::ffi::{OsStr, OsString};
@@ -141,12 +141,7 @@ impl UpkeepConfig {
     }
 
     fn valid_compression(&self) -> Option<bool> {
-        let text = self.compression_variable.as_deref().unwrap_or_default().to_str()?;
-        match switch(unquoted(text)) {
-            "true" => Some(true),
-            "false" | "" => Some(false),
-            _ => None,
-        }
+        switch_variable(self.compression_variable.as_deref(), false)
     }
 
     /// Returns a line for each setting that does not have the effect which it suggests.

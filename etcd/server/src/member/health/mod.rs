@@ -45,14 +45,19 @@ impl Sickness {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Condition {
     pub(crate) sickness: Option<Sickness>,
-    /// The member fails its readiness.
-    pub(crate) is_unready: bool,
     /// The member applies no entries, so calls would only wait.
     pub(crate) is_stuck: bool,
     /// The member refuses calls and ends its streams, because other members can serve them.
     pub(crate) sends_clients_away: bool,
     /// The member fails its liveness probe.
     pub(crate) needs_restart: bool,
+}
+
+impl Condition {
+    /// Returns whether the member fails its readiness probe.
+    pub(crate) const fn is_unready(self) -> bool {
+        self.is_stuck || self.needs_restart
+    }
 }
 
 #[derive(Debug, Default)]
