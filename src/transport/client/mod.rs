@@ -8,6 +8,6 @@ mod request;
 pub(crate) use connection::HttpClient;
 pub(crate) use request::{
     MESSAGE_LINE, calls_request, check_calls_response, check_post_response, check_probe_response,
-    check_stream_response, duplex_request, message_head, part_head, probe_request, snapshot_head,
-    stream_request, with_compression,
+    check_stream_response, duplex_request, message_head, named_probe_request, part_head,
+    probe_request, snapshot_head, stream_request, with_compression,
 };

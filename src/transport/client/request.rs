@@ -79,6 +79,11 @@ pub(crate) fn probe_request(url: &PeerUrl) -> Vec<u8> {
         .into_bytes()
 }
 
+/// Returns a probe with the headers of a request for a stream. etcd ignores these headers.
+pub(crate) fn named_probe_request(identity: &Identity, to: MemberId, url: &PeerUrl) -> Vec<u8> {
+    request_head(identity, "GET /raft/probing", &[], Some(to), url).into_bytes()
+}
+
 /// Returns the head of a request that carries a snapshot.
 pub(crate) fn snapshot_head(
     identity: &Identity,

@@ -5,8 +5,8 @@
 use super::upgrade::Upgrade;
 use crate::http::{Body, ResponseHead};
 use crate::transport::client::{
-    HttpClient, check_stream_response, duplex_request, probe_request, stream_request,
-    with_compression,
+    HttpClient, check_stream_response, duplex_request, named_probe_request, probe_request,
+    stream_request, with_compression,
 };
 use crate::transport::context::TaskContext;
 use crate::transport::identity::{DUPLEX, names_duplex};
@@ -109,7 +109,9 @@ impl<'a, M: 'static> Opener<'a, M> {
         let mut opener = Self { context, peer, codec, url, compresses: identity.compresses };
         if identity.compresses && identity.dialect.is_none() {
             let mut client = opener.dial().await?;
-            let head = opener.get(&mut client, &probe_request(url)).await?;
+            // Each dial must name this member. A peer that has lost its data listens only briefly for its old cluster.
+            let head =
+                opener.get(&mut client, &named_probe_request(identity, peer.id, url)).await?;
             let (text, _) = client.text(&head, context.config.timeouts.head).await;
             *failed_probes = if head.status >= 500 { failed_probes.saturating_add(1) } else { 0 };
             // A status of 500 or higher may mean that the peer is still starting, so fail and retry.

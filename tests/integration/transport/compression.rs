@@ -179,6 +179,21 @@ async fn a_proxy_that_fails_each_probe_gets_a_plain_stream() {
     panic!("the member sends only probes");
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_first_request_to_a_starting_peer_names_both_members() {
+    for compresses in [false, true] {
+        let (sockets, far): (Vec<_>, Vec<_>) = (0..2).map(|_| tokio::io::duplex(9999)).unzip();
+        let sockets = sockets.into_iter().map(|it| Box::new(it) as BoxSocket).collect();
+        let config = config_with(1, |it| (it.compresses, it.timeouts.probe) = (compresses, ms(0)));
+        let member = Member::on_sockets(config, sockets);
+        member.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+        for mut socket in far {
+            let request = read_head(&mut socket).await;
+            assert!(request.contains("\r\nX-Raft-To: 2\r\nX-Server-From: 1\r\n"), "{request}");
+        }
+    }
+}
+
 /// Returns a member whose peer answers each request with a compressed stream that has this body.
 fn reading(body: &[u8], budget_bytes: usize) -> Member {
     let head = STREAM_HEAD.replacen("\r\n", &format!("{HEADER}X-Raftwire-Dialect: groups\r\n"), 1);

@@ -5,18 +5,18 @@ use super::{await_words, roles, run_seeds};
 use crate::clients::keys::plain_put;
 use crate::cluster::events::{HARMED, await_incident};
 use crate::cluster::{Client, Cluster, DATABASE, Host, retry, within};
-use crate::machine::ms;
+use crate::machine::{ms, one_of, up_to};
 use crate::plan::Plan;
-use crate::scenario::operator::{await_health, await_service};
+use crate::scenario::operator::{self, await_health, await_service};
 use crate::scenario::outages::keep_down;
 use crate::scenario::with_cluster;
 use raftwire_bolt::{Batch, Database, Options};
 use raftwire_etcd::messages::{AlarmRequest, AlarmResponse, CompactionRequest};
 use raftwire_etcd::world::Incident;
 use raftwire_mvcc::messages::Request;
-use raftwire_testkit::{Disk, SECTOR_BYTES};
+use raftwire_testkit::{Disk, FaultDisk, SECTOR_BYTES};
 use std::path::Path;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 const SEEDS: u64 = 4;
 pub(super) const RIGHT: &str = "balance=1000";
@@ -207,5 +207,34 @@ fn the_only_member_finds_a_hole_in_its_log_without_the_witness_and_starts_only_b
             let client = &mut Client::new(cluster);
             assert!(exists(client, "early").await && !exists(client, "c").await);
         });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn the_first_member_of_a_grown_cluster_serves_neither_an_empty_nor_an_old_directory() {
+    // The members compress in the last of these seeds.
+    run_seeds(6, |_| {
+        with_cluster(
+            Plan { latency: ms(one_of(&[1, 20, 40])), ..Plan::quiet(1) },
+            async |cluster| {
+                let first = cluster.any_host();
+                let old = first.drive.disk().copy();
+                Box::pin(operator::add(cluster)).await;
+                HARMED.with(|hosts| hosts.insert(first.number));
+                for disk in (0..4).flat_map(|_| [FaultDisk::new(0), old.copy()]) {
+                    let held = first.take_down();
+                    first.drive.0.with(|it| it.disk = disk);
+                    // The other member restarts, and then slows down its dials.
+                    cluster.hosts()[1].kill();
+                    sleep(ms(3000) + up_to(ms(1000))).await;
+                    drop(held);
+                    let served = timeout(ms(2000), await_service(cluster, first)).await;
+                    assert!(served.is_err(), "the member serves alone");
+                }
+                await_words(first.number, "still runs").await;
+                await_words(first.number, "has gone on without that log").await;
+            },
+        );
     });
 }
