@@ -93,7 +93,7 @@ fn run(config: &mut Config) -> Result<(), StartError> {
     let (mut process, mut room) = (Process::default(), Room::default());
     loop {
         let watch = Arc::default();
-        let mut error = match start::run(config, &watch, &mut process) {
+        let error = match start::run(config, &watch, &mut process) {
             Err(error @ StartError::Damaged { .. }) => error,
             // If the member cannot even open its files at the first start, the operator gets the error at once.
             Err(error @ StartError::Full { .. }) if process.has_started => error,
@@ -106,7 +106,7 @@ fn run(config: &mut Config) -> Result<(), StartError> {
         let is_stopping = threads.handle.block_on(async {
             tokio::select! {
                 _ = process.stop_request(config)? => Ok(true),
-                cured = cure(config, &mut error, &watch, &mut room) => cured.map(|()| false).ok_or(error),
+                cured = cure(config, error, &watch, &mut room) => cured.map(|()| false),
             }
         })?;
         if is_stopping {
@@ -120,42 +120,48 @@ fn run(config: &mut Config) -> Result<(), StartError> {
 
 /// Waits for free disk space or replaces the database, so that the member can restart.
 ///
-/// Returns `None` if the member cannot restart. The reason is then in the log or in `error`.
+/// If that fails, returns the error with which the member ends.
 async fn cure(
     config: &Config,
-    error: &mut StartError,
+    error: StartError,
     watch: &Arc<DiskWatch>,
     room: &mut Room,
-) -> Option<()> {
+) -> Result<(), StartError> {
     // A thread that still has a file could write to it during the next run.
     let closed = timeout(CLOSE_TIME_MAX, async {
         while Arc::strong_count(watch) > 1 {
             sleep(CLOSE_POLL).await;
         }
     });
-    closed.await.inspect_err(|_| warn!("the member has not closed its files in time")).ok()?;
+    if closed.await.is_err() {
+        warn!("the member has not closed its files in time");
+        return Err(error);
+    }
     match error {
         StartError::Damaged { text, cause, copy } => {
             if copy.is_none() {
                 error!(cause = Sickness::Damaged.name(), "this member is damaged: {cause}");
             }
-            let Err(why) = Box::pin(mend::run(config, copy.take())).await else { return Some(()) };
             // The operator loses data by following the usual advice, so print that advice last.
-            *text = format!(
-                "this member cannot mend itself: {why}. Try to change that before you remove it or \
-                restore a backup. The damage: {text}"
-            );
-            None
+            Box::pin(mend::run(config, copy)).await.map_err(|why| {
+                StartError::Node(format!(
+                    "this member cannot mend itself: {why}. Try to change that before you remove it or \
+                    restore a backup. The damage: {text}"
+                ))
+            })
         }
-        StartError::Full { cause, .. } => {
+        StartError::Full { ref cause, .. } => {
             error!(
                 cause = Sickness::FullDisk.name(),
                 "this member is sick: {cause}. The disk is full. Make room for 70 MB without touching the \
                 data directory. The member then starts again by itself"
             );
             config.world.observe(Incident::AwaitsRoom);
-            room.wait(config).await.inspect_err(|it| warn!("cannot wait for room: {it}")).ok()
+            room.wait(config)
+                .await
+                .inspect_err(|it| warn!("cannot wait for room: {it}"))
+                .or(Err(error))
         }
-        _ => None,
+        _ => Err(error),
     }
 }

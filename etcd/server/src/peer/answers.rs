@@ -88,7 +88,7 @@ async fn answer(member: &Arc<Member>, copies: &Copies, request: &HttpRequest) ->
         }
         ("GET", MENDING, _) => answer_call_back(member, request),
         ("POST", COPY, _) => copies.answer_begin(member, body).await,
-        ("POST", COPY_PART, _) => copies.answer_part(body).await,
+        ("POST", COPY_PART, _) => copies.answer_part(member, body).await,
         ("POST", KEEP_ALIVE, _) => lease_answers::keep_alive(member, body).await,
         ("POST", RENEW_MANY, _) => lease_answers::renew_many(member, body).await,
         ("POST", TIME_TO_LIVE, _) => lease_answers::time_to_live(member, body).await,

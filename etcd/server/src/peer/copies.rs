@@ -182,8 +182,12 @@ impl Copies {
         HttpResponse::new(200, revision.encode_to_vec())
     }
 
-    pub(super) async fn answer_part(&self, body: &[u8]) -> HttpResponse {
+    pub(super) async fn answer_part(&self, member: &Member, body: &[u8]) -> HttpResponse {
         let Ok(request) = CopyRequest::decode(body) else { return malformed() };
+        if member.cluster().peer_urls(MemberId(request.member)).is_empty() {
+            self.0.lock().await.remove(&request.member);
+            return HttpResponse::error(412, "the cluster has no such member");
+        }
         let unknown = || HttpResponse::error(412, "the copy has ended, or has no such part");
         let copy = self.0.lock().await.get(&request.member).cloned();
         let Some(copy) = copy.filter(|it| is_same(&request.token, it.token.as_bytes())) else {

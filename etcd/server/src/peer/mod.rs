@@ -40,7 +40,7 @@ mod vitals;
 pub use answers::PeerHandler;
 pub(crate) use client::PeerClient;
 pub(crate) use copies::CopyRequest;
-pub(crate) use hashes::{PeerHash, Running};
+pub(crate) use hashes::{NoHash, PeerHash, Running};
 pub(crate) use leader::LeaderClient;
 pub(crate) use others::{Others, Peers};
 pub(crate) use patches::learn_patch;

@@ -26,11 +26,15 @@ fn places(bytes: &[u8], text: &str) -> Vec<usize> {
     windows.filter(|(_, window)| *window == text.as_bytes()).map(|(place, _)| place).collect()
 }
 
-/// Starts a cluster in which member 1 has the right value in its file, in a page that no commit needs.
+/// Starts a cluster that has the right value.
 fn start(mends: bool, third: Program) -> Cluster {
     let mut cluster = Cluster::new(3, &[]);
     cluster[1].wrapper = vec!["env".into(), format!("RAFTWIRE_MEND={mends}").into()];
-    let cluster = cluster.run([Program::Raftwire, Program::Raftwire, third]);
+    with_right_value(cluster.run([Program::Raftwire, Program::Raftwire, third]))
+}
+
+/// Writes the right value to the file of member 1, in a page that no commit needs.
+fn with_right_value(cluster: Cluster) -> Cluster {
     for (key, text) in [("account", RIGHT), ("a", "second value"), ("b", "third value")] {
         cluster[1].put(key, format!("{text:5000}"));
         until("a commit", || places(&fs::read(file(&cluster, 1)).unwrap(), text).pop());
@@ -45,6 +49,16 @@ fn flip(cluster: &Cluster) {
     for place in places(&fs::read(&path).unwrap(), RIGHT) {
         opened.write_all_at(WRONG.as_bytes(), place as u64).unwrap();
     }
+}
+
+/// Compacts at the current revision, and restarts member 1 with a damaged file.
+fn compact_and_flip(cluster: &Cluster) {
+    let revision = cluster[1].status().header.unwrap().revision;
+    cluster[3].change("KV/Compact", CompactionRequest { revision, physical: true });
+    cluster[1].stop();
+    flip(cluster);
+    cluster.leader();
+    cluster[1].start(Program::Raftwire);
 }
 
 /// Restarts member 1 with the wrong value. Its checksums are right, as if etcd had written the file last.
@@ -147,6 +161,28 @@ fn an_outvoted_member_mends_itself() {
 
 tests_with_etcd! {
     etcd_confirms_a_copy_and_takes_the_mended_directory: mends_after(flip, Program::Etcd("3.7"));
+    etcd_confirms_a_copy_after_a_compaction: mends_after(compact_and_flip, Program::Etcd("3.7"));
+    etcd_3_5_confirms_a_copy_after_a_compaction: mends_after(compact_and_flip, Program::Etcd("3.5"));
+}
+
+#[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
+fn a_member_that_mends_the_directory_of_the_last_old_etcd_holds_its_version() {
+    let old = Program::Etcd("3.6");
+    let programs = [old, Program::Raftwire, Program::Etcd("3.7")];
+    let cluster = with_right_value(Cluster::mixed(&programs, "3.6", &[]));
+    cluster.kill(1);
+    // Only the two meta pages stay.
+    let mut bytes = fs::read(file(&cluster, 1)).unwrap();
+    bytes[2 * rustix::param::page_size()..].fill(0);
+    fs::write(file(&cluster, 1), bytes).unwrap();
+    cluster.leader();
+    cluster[1].start(Program::Raftwire);
+    cluster[1].wait_for_log("this member has mended itself");
+    cluster[1].wait_for_log("has replaced the last etcd 3.6");
+    cluster[1].ready().stop();
+    cluster[1].serve(old);
+    cluster.assert_equal();
 }
 
 #[test]

@@ -1,9 +1,10 @@
 //! Fetches a copy of the database from one member, and compares it with the majority.
 
-use super::{MendError, Staged};
+use super::{MendError, SPARE_BYTES, Staged};
+use crate::bootstrap::data_dir::snap_dir;
 use crate::bootstrap::roll_call;
 use crate::config::Config;
-use crate::peer::{CopyRequest, PeerClient, PeerHash, Peers, Running};
+use crate::peer::{CopyRequest, NoHash, PeerClient, PeerHash, Peers, Running};
 use crate::state::State;
 use futures_util::future::join_all;
 use raftwire::MemberId;
@@ -98,6 +99,10 @@ impl Fetcher<'_> {
             if part.is_empty() {
                 return Ok(file.sync()?);
             }
+            // The copy may be much larger than the damaged file.
+            if self.config.world.free_bytes(&snap_dir(self.config))? < SPARE_BYTES {
+                return Err(MendError::NoRoom);
+            }
             file.write_at(&part, offset)?;
             offset += part.len() as u64;
         }
@@ -141,5 +146,12 @@ async fn ask_hashes(peers: &Peers<'_>, revision: i64) -> Hashes {
     if !etcd.urls.is_empty() {
         sleep(ETCD_LAG).await;
     }
-    Hashes { revision, running, of_etcd: etcd.hashes(revision, ETCD_HASH_TIME_MAX).await }
+    let mut of_etcd = etcd.hashes(revision, ETCD_HASH_TIME_MAX).await;
+    // For the revision of a compaction, etcd returns an error or the hash from before the compaction.
+    // An idle cluster may stay at that revision. So ask it for its current hash too, which has the number 0.
+    let is_current = |it: &PeerHash| it.1.is_ok_and(|hash| hash.revision == revision);
+    let may_be_idle = |it: &PeerHash| is_current(it) || it.1 == Err(NoHash::Compacted);
+    etcd.urls.retain(|id, _| of_etcd.iter().any(|it| it.0 == *id && may_be_idle(it)));
+    of_etcd.extend(etcd.hashes(0, ETCD_HASH_TIME_MAX).await.into_iter().filter(is_current));
+    Hashes { revision, running, of_etcd }
 }

@@ -14,7 +14,7 @@ mod staged;
 pub(super) use staged::{Staged, finish};
 
 use super::assembly::Assembly;
-use super::data_dir::DataDir;
+use super::data_dir::{DataDir, wal_dir};
 use super::ports::Ports;
 use super::stored_log::Log;
 use crate::config::Config;
@@ -42,6 +42,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 /// The time between two checks whether the operator has removed the damaged file.
 const FILE_PERIOD: Duration = Duration::from_secs(10);
+/// How much of the disk a copy must leave free, so that the log can begin its next segment.
+const SPARE_BYTES: u64 = 2 * SEGMENT_BYTES;
 
 /// Why the member does not mend itself.
 #[derive(Debug, Error)]
@@ -81,9 +83,13 @@ pub(super) async fn await_copy(config: &Config, assembly: &Assembly) -> Staged {
             check_allowed(config)?;
             check_peers(assembly).await?;
             pause = (2 * pause).min(PAUSE_MAX);
+            check_running_log(config)?;
             // The member could not start with a copy that is older than its last snapshot.
             keeps_log.store(true, Ordering::SeqCst);
-            fetch_while_running(config, assembly).await
+            let copy = fetch_while_running(config, assembly).await?;
+            // A transfer can take long. The member stops only if it can start again, and no quorum needs it meanwhile.
+            check_running_log(config)?;
+            check_peers(assembly).await.map(|()| copy)
         };
         let error = match Box::pin(attempt).await {
             Ok(copy) => return copy,
@@ -116,11 +122,19 @@ async fn fetch_while_running(config: &Config, assembly: &Assembly) -> Result<Sta
     let (owner, commit) =
         (Metadata { member: member.id.0, cluster: cluster_id }, member.status().commit);
     let copy = Fetcher { config, owner, commit, client, request }.fetch(&urls).await?;
-    // The log may be damaged too. The member could then not restart, so it must keep running.
     let mut dir = copy.data_dir(config);
     dir.is_held = true;
     dir.check()?;
     Ok(copy)
+}
+
+/// Fails if the log of the running member has lost records.
+fn check_running_log(config: &Config) -> Result<(), NodeError> {
+    let read = || Log::read(&*config.world.disk(), &wal_dir(config), 0);
+    let Log { loss: Some(_), last: end, .. } = read()? else { return Ok(()) };
+    // A log that grows during the read seems to have lost records too. But a second read then gets further.
+    let Log { loss, last, .. } = read()?;
+    loss.filter(|_| last == end).map_or(Ok(()), |loss| Err(loss.into()))
 }
 
 async fn check_peers(assembly: &Assembly) -> Result<(), MendError> {
@@ -144,7 +158,7 @@ fn check_allowed(config: &Config) -> Result<(), MendError> {
     } else if disk.list(&snap)?.iter().any(|name| name == DAMAGED) {
         Err(MendError::Again(snap.join(DAMAGED)))
     } else if config.world.free_bytes(&snap)?
-        < disk.open_to_read(&database)?.length()? + SEGMENT_BYTES
+        < disk.open_to_read(&database)?.length()? + SPARE_BYTES
     {
         Err(MendError::NoRoom)
     } else {
@@ -157,9 +171,9 @@ pub(super) async fn run(config: &Config, fetched: Option<Staged>) -> Result<(), 
     let dir = DataDir::new(config, config.world.disk());
     let _locked = config.world.disk().open_database(&dir.database)?;
     // The leader may have sent a snapshot that is newer than the fetched copy.
-    let copy = match fetched.filter(|copy| copy.data_dir(config).check().is_ok()) {
+    let copy = match fetched.and_then(|copy| copy.check(config).ok()) {
         Some(copy) => copy,
-        None => fetch_while_stopped(config, &dir).await?,
+        None => fetch_while_stopped(config, &dir).await?.check(config)?,
     };
     copy.install(config)
 }
@@ -185,11 +199,18 @@ async fn fetch_while_stopped(config: &Config, dir: &DataDir) -> Result<Staged, M
     let _peers = ports.answer_peers(move |call| asked.answer(&call))?;
     let _probes = ports.answer_sick(Sickness::Damaged)?;
     let fetcher = Fetcher { config, owner: log.owner, commit: log.commit, client, request };
+    let mut had_bad_copy = false;
     for _ in 1..ATTEMPTS {
         match fetcher.fetch(&known).await {
-            fetched @ (Ok(_) | Err(MendError::Disk(_))) => return fetched,
-            Err(_) => sleep(PAUSE).await,
+            // A compaction can spoil one comparison. More transfers would only burden the healthy members.
+            Err(MendError::BadCopy(_)) if !had_bad_copy => had_bad_copy = true,
+            Err(error @ (MendError::BadCopy(_) | MendError::Disk(_) | MendError::NoRoom)) => {
+                return Err(error);
+            }
+            Ok(copy) => return Ok(copy),
+            Err(_) => {}
         }
+        sleep(PAUSE).await;
     }
     fetcher.fetch(&known).await
 }

@@ -40,23 +40,11 @@ impl Staged {
         dir
     }
 
-    /// Replaces the database, if the member would start with this copy.
-    pub(super) fn install(self, config: &Config) -> Result<(), MendError> {
-        let (disk, mut dir) = (&*self.disk, self.data_dir(config));
-        // The copy does not show whether etcd has used this directory. A rollback to etcd must stay
-        // possible.
-        if dir.check()?.is_some_and(|it| it.version < Some(ClusterVersion::NEWEST)) {
-            ReleaseChoice::hold(disk, &config.data_dir())?;
-        }
-        let kept = dir.snap.join(DAMAGED);
-        disk.rename(&self.path, &dir.snap.join(CHECKED))?;
-        disk.sync_dir(&dir.snap)?;
-        disk.rename(&dir.snap.join("db"), &kept)?;
-        finish(disk, &dir.snap)?;
-        let (peer, kept) = (self.source, kept.display());
-        warn!(%peer, "damaged-file" = %kept, "this member has mended itself. Check its disk");
-        config.world.observe(Incident::Mended);
-        Ok(())
+    /// Fails unless the stopped member would start with this copy.
+    pub(super) fn check(self, config: &Config) -> Result<Checked, MendError> {
+        let found = self.data_dir(config).check()?;
+        let has_old_version = found.is_some_and(|it| it.version < Some(ClusterVersion::NEWEST));
+        Ok(Checked { copy: self, has_old_version })
     }
 }
 
@@ -64,6 +52,33 @@ impl Drop for Staged {
     fn drop(&mut self) {
         // If this fails, the next attempt or the next start removes the file.
         let _ = self.disk.remove_if_exists(&self.path);
+    }
+}
+
+/// A copy that fits the log of the stopped member.
+pub(super) struct Checked {
+    copy: Staged,
+    has_old_version: bool,
+}
+
+impl Checked {
+    /// Replaces the database.
+    pub(super) fn install(self, config: &Config) -> Result<(), MendError> {
+        let (disk, snap) = (&*self.copy.disk, snap_dir(config));
+        // The copy does not show whether etcd has used this directory. A rollback to etcd must stay
+        // possible.
+        if self.has_old_version {
+            ReleaseChoice::hold(disk, &config.data_dir())?;
+        }
+        let kept = snap.join(DAMAGED);
+        disk.rename(&self.copy.path, &snap.join(CHECKED))?;
+        disk.sync_dir(&snap)?;
+        disk.rename(&snap.join("db"), &kept)?;
+        finish(disk, &snap)?;
+        let (peer, kept) = (self.copy.source, kept.display());
+        warn!(%peer, "damaged-file" = %kept, "this member has mended itself. Check its disk");
+        config.world.observe(Incident::Mended);
+        Ok(())
     }
 }
 

@@ -1,10 +1,12 @@
-//! What `check` finds.
+//! What `check` finds, and how a stopped member answers probes.
 
 use super::*;
 use crate::config::Settings;
 use raftwire_testkit::authority::Authority;
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, date_time_ymd};
 use std::time::{Duration, SystemTime};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 /// Returns the fault, or the warnings after `works`.
 fn checked(flags: &str) -> String {
@@ -80,4 +82,38 @@ fn finds_the_faults_of_addresses_and_writes_nothing() {
         assert!(found.contains(expected), "{flags}: {found}");
     }
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
+}
+
+#[tokio::test]
+async fn a_stopped_member_answers_probes_over_tls_and_refuses_http2() {
+    let authority = Authority::new();
+    let (mut client, dir) =
+        (authority.issue("m", &["127.0.0.1"]), authority.folder.path().display());
+    let line = format!(
+        "etcd --listen-client-urls=https://127.0.0.1:0 --advertise-client-urls=https://127.0.0.1:1 \
+        --cert-file={dir}/m.crt --key-file={dir}/m.key"
+    );
+    let settings = Settings::parse(line.split_whitespace().map(Into::into)).unwrap();
+    let ports = Ports::open_for_clients(&Config::new(&settings).unwrap()).unwrap();
+    let _tasks = ports.answer_sick(Sickness::FullDisk).unwrap();
+    let mut get = async |protocols: &str, path: &str| {
+        client.protocols = protocols.split(' ').map(str::to_owned).collect();
+        let socket = TcpStream::connect(&ports.waiting[0].bound.address).await.unwrap();
+        let mut socket =
+            Tls::new(client.clone()).unwrap().connect(socket, "127.0.0.1").await.ok()?;
+        socket
+            .write_all(format!("GET {path} HTTP/1.1\r\nHost: a\r\n\r\n").as_bytes())
+            .await
+            .unwrap();
+        socket.flush().await.unwrap();
+        let mut answer = String::new();
+        socket.read_to_string(&mut answer).await.unwrap();
+        Some(answer)
+    };
+    for (path, text) in [("/livez", " 200 "), ("/readyz", " 503 "), ("/metrics", "full_disk\"} 1")]
+    {
+        let answer = get("h2 http/1.1", path).await.unwrap();
+        assert!(answer.contains(text), "{answer}");
+    }
+    assert_eq!(get("h2", "/livez").await, None);
 }

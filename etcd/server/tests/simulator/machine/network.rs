@@ -61,7 +61,7 @@ pub(super) struct Backlog {
 
 #[derive(Debug, Default)]
 pub(crate) struct Network {
-    latency: Duration,
+    pub(crate) latency: Duration,
     /// How many unread bytes a connection holds in each direction.
     pub(super) window: usize,
     /// The time that a byte takes on one link that all members share. Packets wait for that link in one queue.

@@ -10,7 +10,8 @@ use crate::machine::drive::Area;
 use crate::machine::{ms, network};
 use crate::scenario::ending::stop_and_compare;
 use crate::scenario::operator::{await_health, await_service};
-use crate::scenario::outages::crash_at;
+use crate::scenario::outages::{crash_at, hang, swap};
+use raftwire_etcd::messages::MemberIdRequest;
 use raftwire_etcd::world::Incident;
 use raftwire_testkit::Disk;
 use std::path::Path;
@@ -31,6 +32,17 @@ async fn await_mended(cluster: &'static Cluster, host: &Host) {
     await_service(cluster, host).await;
     HARMED.with(|hosts| hosts.remove(&host.number));
     assert!(file_has(host, "", RIGHT) && !file_has(host, "", WRONG));
+}
+
+/// Damages the database of a member, and waits until it receives a copy.
+async fn begin_slow_transfer(host: &Host) {
+    // The delay makes the transfer last for a while.
+    network::with(|it| it.latency = ms(20));
+    flip(host);
+    let has_copy = || host.drive.disk().files().iter().any(|it| it.ends_with("tmp-fetched-db"));
+    while !has_copy() {
+        sleep(ms(5)).await;
+    }
 }
 
 #[test]
@@ -86,25 +98,22 @@ fn a_damaged_member_keeps_voting_without_a_healthy_majority_and_mends_only_once(
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_second_fault_during_the_transfer_does_not_cost_the_quorum() {
-    run_seeds(3, |_| {
+    run_seeds(3, |case| {
         run(3, SNAPSHOTS, async |cluster| {
             let (leader, followers) = roles(cluster);
             let host = followers[0];
             let _no_restart = host.hold();
-            // The delay makes the transfer last for a while.
-            network::with(|it| it.delays.insert(host.number, ms(100)));
-            flip(host);
-            let has_copy =
-                || host.drive.disk().files().iter().any(|it| it.ends_with("tmp-fetched-db"));
-            while !has_copy() {
-                sleep(ms(5)).await;
-            }
+            begin_slow_transfer(host).await;
+            // In some runs, the third member confirms the copy before it fails.
+            let delay_syncs = |delay| host.drive.0.with(|it| it.sync_delay = delay);
+            swap(ms(200 * (case.seed % 3)), delay_syncs, ms(600), ms(0)).await;
             let held = followers[1].take_down();
             for _ in 0..20 {
                 let client =
                     &mut Client { patience: ms(8000), ..Client::at(cluster, leader.number) };
                 put(client, "key", 0).await.unwrap();
             }
+            assert!(!file_has(host, ".damaged", WRONG), "the member has stopped");
             drop(held);
             Box::pin(under_load(cluster, &[leader], Box::pin(await_mended(cluster, host)))).await;
         });
@@ -158,6 +167,58 @@ fn a_loss_of_power_at_any_step_only_delays_the_mending() {
             assert!(step + 1 < STEPS || file_has(host, "", RIGHT), "the mending has more steps");
             Box::pin(await_mended(cluster, host)).await;
             await_health(cluster).await;
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_running_member_with_a_hole_in_its_log_keeps_its_vote() {
+    run_seeds(1, |_| {
+        run(3, "", async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let (host, disk) = (followers[0], followers[0].drive.disk());
+            let _no_restart = host.hold();
+            flip(host);
+            let log = disk.files().into_iter().find(|it| it.extension() == Some("wal".as_ref()));
+            disk.open(&log.unwrap()).unwrap().write_durably_at(&[0; 4096], 8192).unwrap();
+            await_words(host.number, "cannot mend itself").await;
+            let _held = followers[1].take_down();
+            put(&mut Client::at(cluster, leader.number), "key", 0).await.unwrap();
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_transfer_ends_before_it_fills_the_disk() {
+    run_seeds(1, |_| {
+        run(3, "", async |cluster| {
+            let host = roles(cluster).1[0];
+            begin_slow_transfer(host).await;
+            host.drive.0.with(|it| it.full = Some(Area::Log));
+            await_words(host.number, "the disk lacks room").await;
+            host.drive.0.with(|it| it.full = None);
+            Box::pin(await_mended(cluster, host)).await;
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_removed_member_gets_no_further_part_of_a_copy() {
+    run_seeds(1, |_| {
+        run(3, "--strict-reconfig-check=false", async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let host = followers[0];
+            let id = status(cluster, host).await.header.unwrap().member_id;
+            host.kill();
+            begin_slow_transfer(host).await;
+            hang(host, Area::State, ms(1000));
+            let client = &mut Client::at(cluster, leader.number);
+            client.command("Cluster/MemberRemove", &MemberIdRequest { id }).await.unwrap();
+            await_words(host.number, "cannot mend itself").await;
+            assert!(!file_has(host, ".damaged", WRONG));
         });
     });
 }
