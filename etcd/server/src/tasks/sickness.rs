@@ -43,8 +43,8 @@ pub(super) async fn run(member: &Member, others: &Others) {
     loop {
         let waits = member.health.disk.waits();
         let mut condition = examiner.examine(member, waits);
-        let is_due = condition.is_unready() || handovers.is_due(Instant::now());
-        let wants_successor = is_due
+        let is_due = handovers.is_due(Instant::now());
+        let wants_successor = (is_due || condition.is_unready())
             && leadership::leads(member)
             && matches!(condition.sickness, Some(Sickness::SlowLog | Sickness::HungDatabase));
         let mut healthier = Vec::new();
@@ -54,7 +54,7 @@ pub(super) async fn run(member: &Member, others: &Others) {
             condition = examiner.examine(member, member.health.disk.waits());
             condition.sends_clients_away =
                 condition.is_stuck && others_serve(member, condition, &reports, quorum);
-            healthier = healthier_voters(member, condition, reports);
+            healthier = healthier_voters(member, condition, is_due, reports);
         }
         publish(member, condition);
         if wants_successor && !healthier.is_empty() && leadership::leads(member) {
@@ -122,9 +122,12 @@ fn others_serve(
 }
 
 /// Returns the voters that are clearly healthier than this member, the fastest first.
+///
+/// `is_due` says that the pause after the last handover has ended.
 fn healthier_voters(
     member: &Member,
     condition: Condition,
+    is_due: bool,
     mut reports: Vec<(MemberId, Report)>,
 ) -> Vec<MemberId> {
     let own = member.health.disk.syncs().and_then(|it| it.slow_estimate());
@@ -137,7 +140,9 @@ fn healthier_voters(
             sync_time(report).zip(own).is_some_and(|(other, own)| other <= own / SPEEDUP_MIN)
         }
         // An etcd member does not report its health. Choose it only if this member is not ready.
-        Some(_) if condition.is_unready() => report.may_be_well(),
+        Some(_) if condition.needs_restart || condition.is_stuck && is_due => report.may_be_well(),
+        // If all databases are slow, each looks well between two commits.
+        Some(_) if condition.is_stuck => report.well().is_some_and(|it| !it.has_stalled),
         Some(_) => sync_time(report).is_some_and(|time| time < SLOW_SYNC),
     });
     reports.sort_by_key(|(_, it)| (it.well().is_none(), sync_time(it).unwrap_or(Duration::MAX)));

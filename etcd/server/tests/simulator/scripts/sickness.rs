@@ -30,6 +30,16 @@ fn delay_syncs(hosts: &[&Host], delay: Duration) {
     hosts.iter().for_each(|host| host.drive.0.with(|it| it.sync_delay = delay));
 }
 
+fn plan_for_floods() -> Plan {
+    Plan {
+        value_bytes_max: 1 << 20,
+        segment_bytes: 8 << 20,
+        window_bytes: 8 << 20,
+        memory_mib_max: 400,
+        ..Plan::quiet(3)
+    }
+}
+
 async fn passes(host: &Host, probe: &str) -> bool {
     http::exchange(host.number, "GET", probe).await.unwrap().contains(" 200 OK")
 }
@@ -151,14 +161,7 @@ fn a_leader_whose_database_hangs_hands_over_and_loses_no_lease() {
 #[ignore = "it is slow without optimisation"]
 fn a_leader_that_cannot_apply_entries_sends_its_clients_away() {
     run_seeds(1, |_| {
-        let plan = Plan {
-            value_bytes_max: 1 << 20,
-            segment_bytes: 8 << 20,
-            window_bytes: 8 << 20,
-            memory_mib_max: 400,
-            ..Plan::quiet(3)
-        };
-        with_cluster(plan, async |cluster| {
+        with_cluster(plan_for_floods(), async |cluster| {
             let (leader, followers) = roles(cluster);
             hang(leader, Area::State, ms(6000));
             tokio::join!(flood(cluster, followers[0], 9, 8, true), sleep(GOAL));
@@ -167,6 +170,27 @@ fn a_leader_that_cannot_apply_entries_sends_its_clients_away() {
             await_health(cluster).await;
         });
     });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_stuck_leader_does_not_hand_over_to_stalled_members_again_and_again() {
+    let runs = run_seeds(1, |_| {
+        with_cluster(plan_for_floods(), async |cluster| {
+            let (leader, followers) = roles(cluster);
+            // The first handover begins the pause.
+            hang(leader, Area::State, GOAL);
+            write(&mut Client::at(cluster, leader.number)).await.unwrap();
+            sleep(GOAL + ms(500)).await;
+            move_leader(cluster, leader.number).await.unwrap();
+
+            followers.iter().for_each(|host| hang(host, Area::State, ms(1500)));
+            hang(leader, Area::State, ms(6000));
+            tokio::join!(flood(cluster, followers[0], 9, 8, true), sleep(ms(4500)));
+            assert!(!passes(leader, "/readyz").await && roles(cluster).0.number == leader.number);
+        });
+    });
+    assert_of_runs(runs[0].get(Seen::StepAside.name()) == Some(&1), "none or too many handovers");
 }
 
 #[test]
