@@ -12,13 +12,9 @@ use crate::row::{Row, deleted_pair, invalid_key};
 use crate::state::{OnMiss, Saved, State, without_page};
 use bytes::Bytes;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 /// How many changes are read at once.
 const CHANGES_MAX: usize = 1000;
-
-/// A watch is far behind if it lacks more revisions than this.
-const FAR_REVISIONS: i64 = 10_000;
 
 /// For how many watches the history is read at once.
 const WATCHES_MAX: usize = 500;
@@ -44,10 +40,10 @@ struct History {
 impl WatchStream {
     /// Returns and clears the flag that asks the caller to pause.
     ///
-    /// The stream sets the flag when a watch has read a full batch of history and is still far behind.
+    /// The stream sets the flag when a watch that is far behind has gained on the writers.
     #[doc(hidden)]
     pub fn take_long_step(&self) -> bool {
-        self.has_read_much.load(Relaxed) && self.has_read_much.swap(false, Relaxed)
+        self.pace.take_pause()
     }
 
     /// Reads some history for the watches that are behind. Returns whether there were any.
@@ -75,18 +71,18 @@ impl WatchStream {
         } else {
             let saved = state.saved.reading(on_miss);
             let revisions = key.map(|key| state.revisions(&key, from)).transpose()?;
+            let step = self.pace.begin(from, state.revision);
             // Writes go on while the file is read.
             drop(state);
             let history = match revisions {
                 Some(revisions) => saved.history_of(revisions),
-                None => saved.history(from),
+                None => saved.history(from, step.end()),
             };
             // If the read fails, these watches stay first in the queue. Otherwise the blocking retry would serve other watches.
             let history = history.inspect_err(|_| self.queue.lock().next_reader = readers[0].id)?;
             collect(&mut readers, &history.changes)?;
             self.advance(&readers, history.next, None);
-            let is_far = saved.revision - history.next > FAR_REVISIONS;
-            self.has_read_much.store(is_far && history.changes.len() >= CHANGES_MAX, Relaxed);
+            self.pace.finish(step, history.next);
         }
         let readers = readers.into_iter().filter(|reader| !reader.events.is_empty());
         let responses =
@@ -228,27 +224,36 @@ impl Saved {
         History::take(changes, revisions.next)
     }
 
-    /// Reads all changes from a revision on.
-    fn history(&self, from: i64) -> Result<History, Error> {
+    /// Reads all changes from the revision `from` on, and before `stop`.
+    fn history(&self, from: i64, stop: i64) -> Result<History, Error> {
         let first = Revision { main: from, sub: 0 }.key(false);
         let rows = self.rows.range(&first[..]..).map(|row| {
             let (key, pair) = row?;
             let (revision, deleted) = Revision::decode(&key).ok_or_else(|| invalid_key(&key))?;
             Ok(Row { revision, deleted, pair: without_page(pair) })
         });
-        History::take(rows, self.revision + 1)
+        History::take_before(stop, rows, self.revision + 1)
     }
 }
 
 impl History {
     /// Takes whole revisions until they are large enough. `end` is the revision after all changes.
     fn take(changes: impl Iterator<Item = Result<Row, Error>>, end: i64) -> Result<Self, Error> {
+        Self::take_before(i64::MAX, changes, end)
+    }
+
+    /// Does what [`take`](Self::take) does, but ends before the revision `stop`. It takes at least one revision.
+    fn take_before(
+        stop: i64,
+        changes: impl Iterator<Item = Result<Row, Error>>,
+        end: i64,
+    ) -> Result<Self, Error> {
         let (mut taken, mut bytes): (Vec<Row>, _) = (Vec::new(), 0);
         for change in changes {
             let change = change?;
             let main = change.revision.main;
             let is_new = taken.last().is_some_and(|last| last.revision.main != main);
-            if is_new && (taken.len() >= CHANGES_MAX || bytes >= RESPONSE_BYTES) {
+            if is_new && (main >= stop || taken.len() >= CHANGES_MAX || bytes >= RESPONSE_BYTES) {
                 return Ok(Self { changes: taken, next: main });
             }
             bytes += change.pair.len();

@@ -12,6 +12,7 @@
 //! nothing. Its own stream reads the history until the watch is live again.
 
 mod catch_up;
+mod pace;
 mod stalls;
 mod stream;
 

@@ -1,5 +1,6 @@
 //! The stream of watches of one client.
 
+use super::pace::Pace;
 use crate::error::{Error, unless_missed};
 use crate::hub::queue::{
     Change, Client, LeavesOut, NO_WATCH, Popped, Position, Progress, Queue, RESPONSE_BYTES, Watch,
@@ -28,15 +29,14 @@ use std::task::{Context, Poll, Waker};
 pub struct WatchStream {
     pub(super) store: Store,
     pub(super) queue: Arc<Queue>,
-    /// See [`take_long_step`](Self::take_long_step).
-    pub(super) has_read_much: std::sync::atomic::AtomicBool,
+    pub(super) pace: Pace,
 }
 
 impl Store {
     /// Creates a stream of watches.
     #[must_use]
     pub fn watch_stream(&self) -> WatchStream {
-        WatchStream { store: self.clone(), queue: Arc::default(), has_read_much: false.into() }
+        WatchStream { store: self.clone(), queue: Arc::default(), pace: Pace::default() }
     }
 }
 

@@ -267,20 +267,11 @@ impl StateMachine for Applier {
     }
 
     fn commit_delay(&self, waits: CommitWaits) -> Option<Duration> {
+        let pace = if self.has_storm() { self.pace.in_storm() } else { self.pace };
         // A start of etcd, and its tools, read the members, the version and the users from the file alone.
-        let delay = |(changes, bytes)| match self.state.has_cluster_change() {
+        let delay = |unsaved| match self.state.has_cluster_change() {
             true => Duration::ZERO,
-            false => {
-                // A limit that the operator has set also applies while many leases expire.
-                let is_deferred = changes >= self.pace.changes
-                    && self.pace.changes == CommitPace::default().changes
-                    && self.has_storm();
-                self.pace.delay(
-                    waits,
-                    (if is_deferred { 0 } else { changes }, bytes),
-                    *lock(&self.work),
-                )
-            }
+            false => pace.delay(waits, unsaved, *lock(&self.work)),
         };
         Some(self.store().commit_delay(delay)?.max(self.pace.delay_min(waits)))
     }

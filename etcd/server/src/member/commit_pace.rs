@@ -54,6 +54,13 @@ impl CommitPace {
         Self { changes: changes.unwrap_or(pace.changes), bytes: pace.bytes.min(bytes), ..pace }
     }
 
+    /// Returns the pace while many leases expire. Only the age and the size of the changes, and the operator's limit then count.
+    pub(super) fn in_storm(self) -> Self {
+        let is_default = self.changes == Self::default().changes;
+        let changes = if is_default { usize::MAX } else { self.changes };
+        Self { changes, work: Duration::MAX, ..self }
+    }
+
     /// Returns how long changes of this number and size may still wait. Applying them has taken `work`.
     pub(super) fn delay(
         self,

@@ -1,5 +1,6 @@
 //! Requests about leases that only the leader can answer.
 
+mod beside_etcd;
 mod busy_store;
 
 use crate::support::{Cluster, Local, Member, http_send, until, wait};

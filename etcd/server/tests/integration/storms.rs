@@ -4,17 +4,19 @@
 
 #![allow(clippy::disallowed_methods, reason = "the tests measure times")]
 
-use crate::support::{Cluster, put_request, range_request, wait};
+use crate::support::{Cluster, ETCD_TIMING, put_request, range_request, wait};
 use futures_util::future::join_all;
+use raftwire::transport::Driver;
 use raftwire_etcd::messages::{WatchOperation, WatchRequest};
 use raftwire_memberkit::client::Client;
 use raftwire_mvcc::messages::{PutRequest, RangeRequest, WatchCreateRequest, WatchResponse};
 use std::time::{Duration, Instant};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tonic::Streaming;
 
 const LEASES: i64 = 100_000;
 const REVISIONS: i64 = 1_000_000;
+const TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Makes a call for each number from 1 to `count`, many at a time.
 async fn fill(count: i64, call: impl AsyncFn(i64)) {
@@ -39,7 +41,7 @@ async fn beside_puts(what: &str, client: &Client, work: impl Future) -> Duration
     };
     tokio::select! {
         () = put => {}
-        _ = work => {}
+        ended = timeout(TIME_MAX, work) => drop(ended.expect("the work takes too long")),
     }
     times.sort_unstable();
     let ([p50, p99], took) = ([50, 99].map(|it| times[times.len() * it / 100]), begin.elapsed());
@@ -50,7 +52,7 @@ async fn beside_puts(what: &str, client: &Client, work: impl Future) -> Duration
 #[test]
 #[ignore = "it is a benchmark"]
 fn leases_that_end_together() {
-    let cluster = Cluster::start(&[]);
+    let cluster = Cluster::new(3, &ETCD_TIMING).run_ours();
     let client = cluster[cluster.leader()].client();
     let end = Instant::now() + Duration::from_secs(20);
     let left = || end.saturating_duration_since(Instant::now());
@@ -76,31 +78,39 @@ fn leases_that_end_together() {
     });
 }
 
+/// Watches the keys from `w` to `end` since the first revision, until `count` events have arrived.
+async fn catch_up(address: String, end: &'static str, count: i64) {
+    let (key, range_end) = ("w".into(), end.into());
+    let create = WatchCreateRequest { key, range_end, start_revision: 1, ..Default::default() };
+    let request = WatchRequest { operation: Some(WatchOperation::Create(create)) };
+    let client = Client::new(&address);
+    let mut watch: Streaming<WatchResponse> = client.open("Watch/Watch", vec![request]).await;
+    let mut missing = usize::try_from(count).unwrap();
+    while missing > 0 {
+        let response = watch.message().await.unwrap().unwrap();
+        assert!(!response.canceled && response.events.len() <= missing);
+        missing -= response.events.len();
+    }
+}
+
 #[test]
 #[ignore = "it is a benchmark"]
 fn a_watcher_that_is_far_behind() {
-    let cluster = Cluster::start(&[]);
-    let [client, watcher] = [cluster.leader(); 2].map(|it| cluster[it].client());
-    // Few changes are for the watcher. Otherwise this process would delay its own puts.
+    let cluster = Cluster::new(3, &ETCD_TIMING).run_ours();
+    let leader = &cluster[cluster.leader()];
+    // The watcher has its own thread. Otherwise this process would delay its own puts.
+    let (client, thread) = (leader.client(), Driver::start().unwrap());
     let key = |number| format!("{}{}", if number % 100 == 0 { "w" } else { "x" }, number % 1000);
     wait(async {
         fill(REVISIONS, async |it| client.set(key(it), vec![0; 100]).await.map(drop).unwrap())
             .await;
         sleep(Duration::from_secs(2)).await;
-        beside_puts("before", &client, sleep(Duration::from_secs(5))).await;
-        let (key, range_end) = ("w".into(), "x".into());
-        let create = WatchCreateRequest { key, range_end, start_revision: 1, ..Default::default() };
-        let request = WatchRequest { operation: Some(WatchOperation::Create(create)) };
-        beside_puts("the watcher catches up", &client, async {
-            let mut watch: Streaming<WatchResponse> =
-                watcher.open("Watch/Watch", vec![request]).await;
-            let mut missing = usize::try_from(REVISIONS / 100).unwrap();
-            while missing > 0 {
-                let response = watch.message().await.unwrap().unwrap();
-                assert!(!response.canceled && response.events.len() <= missing);
-                missing -= response.events.len();
-            }
-        })
-        .await;
+        for (end, count) in [("x", REVISIONS / 100), ("y", REVISIONS)] {
+            beside_puts("before", &client, sleep(Duration::from_secs(5))).await;
+            let watcher =
+                thread.handle().spawn(catch_up(leader.client_address.clone(), end, count));
+            let what = format!("a watcher gets {count} events");
+            beside_puts(&what, &client, async { watcher.await.unwrap() }).await;
+        }
     });
 }

@@ -1,0 +1,118 @@
+//! How fast a watch that is far behind reads the history.
+//!
+//! Short steps with pauses leave the processors to other calls. But the watch must stay faster than the writers.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicI64};
+
+/// A watch is far behind if it lacks more revisions than this.
+const FAR_REVISIONS: i64 = 10_000;
+/// How many revisions such a watch reads in one step while nobody writes.
+const STEP_REVISIONS: i64 = 250;
+/// How many more revisions it reads for each one that was written since its last step.
+const SPEEDUP: i64 = 2;
+
+/// The pace of one stream.
+#[derive(Debug, Default)]
+pub(super) struct Pace {
+    /// The revision of the store at the last step.
+    revision: AtomicI64,
+    /// How many revisions the stream must read before it may pause.
+    owed: AtomicI64,
+    may_pause: AtomicBool,
+}
+
+/// One read of the history.
+#[derive(Clone, Copy)]
+pub(super) struct Step {
+    from: i64,
+    /// The revision of the store.
+    current: i64,
+    owed: i64,
+}
+
+impl Step {
+    /// Returns the first revision that the step must not read.
+    pub(super) const fn end(self) -> i64 {
+        if self.is_far(self.from) { self.from + STEP_REVISIONS + self.owed } else { i64::MAX }
+    }
+
+    const fn is_far(self, revision: i64) -> bool {
+        revision < self.current - FAR_REVISIONS
+    }
+}
+
+impl Pace {
+    /// Plans a step that begins at the revision `from`. The store is at the revision `current`.
+    pub(super) fn begin(&self, from: i64, current: i64) -> Step {
+        // The limit matters for the first step, which sees all revisions as new.
+        let written = (current - self.revision.load(Relaxed)).clamp(0, FAR_REVISIONS);
+        let owed = (self.owed.load(Relaxed) + SPEEDUP * written).min(FAR_REVISIONS / 2);
+        Step { from, current, owed }
+    }
+
+    /// Records that a step has read all revisions before `next`.
+    pub(super) fn finish(&self, step: Step, next: i64) {
+        let owed = (step.owed - next.saturating_sub(step.from)).max(0);
+        self.revision.store(step.current, Relaxed);
+        self.owed.store(owed, Relaxed);
+        self.may_pause.store(owed == 0 && step.is_far(next), Relaxed);
+    }
+
+    /// Returns whether the stream should pause. It returns true once for a step.
+    pub(super) fn take_pause(&self) -> bool {
+        self.may_pause.load(Relaxed) && self.may_pause.swap(false, Relaxed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::{empty_store, put};
+    use crate::messages::WatchCreateRequest;
+
+    /// Returns how often a watch pauses if `written` revisions arrive in each pause, and a response has at most `size`.
+    fn pauses(behind: i64, written: i64, size: i64) -> u32 {
+        let (pace, mut from, mut current, mut pauses) = (Pace::default(), 1, behind, 0);
+        while from <= current && pauses < 10_000 {
+            let step = pace.begin(from, current);
+            from = step.end().min(from + size);
+            pace.finish(step, from);
+            if pace.take_pause() {
+                (current, pauses) = (current + written, pauses + 1);
+            }
+        }
+        pauses
+    }
+
+    #[test]
+    fn short_steps_leave_out_no_event() {
+        let store = empty_store();
+        (0..17_000).for_each(|_| put(&store, "a", 0));
+        store.commit().unwrap();
+        let (stream, key, range_end) = (store.watch_stream(), "a".into(), "b".into());
+        stream.create(&WatchCreateRequest {
+            key,
+            range_end,
+            start_revision: 2,
+            ..Default::default()
+        });
+        assert!(stream.next().unwrap().unwrap().created);
+        let (mut revision, mut pauses) = (1, 0);
+        while let Some(response) = stream.next().unwrap() {
+            revision += response.events.len() as i64;
+            let last = crate::read::decode(&response.events.last().unwrap().kv).unwrap();
+            assert_eq!(last.mod_revision, revision);
+            pauses += u32::from(stream.take_long_step());
+        }
+        assert_eq!((revision, pauses), (17_001, 8));
+    }
+
+    #[test]
+    fn only_a_watch_that_is_far_behind_pauses_and_it_outruns_fast_writers() {
+        assert_eq!((pauses(10_000, 0, 1000), pauses(115_000, 0, 1000)), (0, 400));
+        for (written, size) in [(10, 1000), (300, 1000), (300, 1), (4000, 1000)] {
+            assert!((1..400).contains(&pauses(115_000, written, size)), "{written} {size}");
+        }
+    }
+}
