@@ -1,5 +1,6 @@
 //! Reading the history for watches that are behind.
 
+use super::pace::is_far;
 use super::stream::{WatchStream, with_events};
 use crate::error::Error;
 use crate::hub::queue::{Client, Position, RESPONSE_BYTES, Watch};
@@ -42,13 +43,13 @@ impl WatchStream {
     ///
     /// The stream sets the flag when a watch that is far behind has gained on the writers.
     #[doc(hidden)]
-    pub fn take_long_step(&self) -> bool {
+    pub fn take_pause(&self) -> bool {
         self.pace.take_pause()
     }
 
     /// Reads some history for the watches that are behind. Returns whether there were any.
     pub(super) fn catch_up(&self, on_miss: OnMiss) -> Result<bool, Error> {
-        let mut readers = self.queue.lock().readers();
+        let mut readers = self.queue.lock().readers(self.revision());
         if readers.is_empty() {
             return Ok(false);
         }
@@ -123,27 +124,33 @@ impl Client {
     /// Returns some of the watches that are behind: either one of a single key, or only ranges.
     ///
     /// The index knows the revisions of a key. Ranges need all changes, so they share them.
-    fn readers(&mut self) -> Vec<Reader> {
+    /// But a range that is close to the `current` revision does not wait for one that is far behind.
+    fn readers(&mut self, current: i64) -> Vec<Reader> {
         // The queue may have earlier events of a watch that has just fallen behind.
         if !self.is_empty() {
             return Vec::new();
         }
         let ids = self.behind.range(self.next_reader..).chain(&self.behind).take(self.behind.len());
-        let mut readers: Vec<Reader> = Vec::new();
+        let (mut readers, mut skipped): (Vec<Reader>, _) = (Vec::new(), None);
         for id in ids {
             let Some(watch) = self.watches.get(id) else { continue };
             let Position::Behind(from) = watch.position else { continue };
             let watch = watch.clone();
             let reader = Reader { id: *id, watch, from, events: Vec::new(), revision: 0 };
             let is_key = reader.key().is_some();
-            if readers.is_empty() || !is_key {
+            let fits =
+                |first: &Reader| !is_key && is_far(first.from, current) == is_far(from, current);
+            if readers.first().is_none_or(fits) {
                 readers.push(reader);
+            } else {
+                skipped = skipped.or(Some(*id));
             }
             if readers.len() == WATCHES_MAX || readers[0].key().is_some() {
                 break;
             }
         }
-        self.next_reader = readers.last().map_or(0, |reader| reader.id.saturating_add(1));
+        let after = readers.last().map_or(0, |reader| reader.id.saturating_add(1));
+        self.next_reader = skipped.unwrap_or(after);
         readers
     }
 

@@ -12,6 +12,11 @@ const STEP_REVISIONS: i64 = 250;
 /// How many more revisions it reads for each one that was written since its last step.
 const SPEEDUP: i64 = 2;
 
+/// Returns whether a watch that needs the revision `from` is far behind the `current` one.
+pub(super) const fn is_far(from: i64, current: i64) -> bool {
+    from < current - FAR_REVISIONS
+}
+
 /// The pace of one stream.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
@@ -34,11 +39,11 @@ pub(super) struct Step {
 impl Step {
     /// Returns the first revision that the step must not read.
     pub(super) const fn end(self) -> i64 {
-        if self.is_far(self.from) { self.from + STEP_REVISIONS + self.owed } else { i64::MAX }
-    }
-
-    const fn is_far(self, revision: i64) -> bool {
-        revision < self.current - FAR_REVISIONS
+        if is_far(self.from, self.current) {
+            self.from + STEP_REVISIONS + self.owed
+        } else {
+            i64::MAX
+        }
     }
 }
 
@@ -56,7 +61,7 @@ impl Pace {
         let owed = (step.owed - next.saturating_sub(step.from)).max(0);
         self.revision.store(step.current, Relaxed);
         self.owed.store(owed, Relaxed);
-        self.may_pause.store(owed == 0 && step.is_far(next), Relaxed);
+        self.may_pause.store(owed == 0 && is_far(next, step.current), Relaxed);
     }
 
     /// Returns whether the stream should pause. It returns true once for a step.
@@ -103,9 +108,28 @@ mod tests {
             revision += response.events.len() as i64;
             let last = crate::read::decode(&response.events.last().unwrap().kv).unwrap();
             assert_eq!(last.mod_revision, revision);
-            pauses += u32::from(stream.take_long_step());
+            pauses += u32::from(stream.take_pause());
         }
         assert_eq!((revision, pauses), (17_001, 8));
+    }
+
+    #[test]
+    fn a_watch_that_is_far_behind_does_not_hold_back_the_others_of_its_stream() {
+        let store = empty_store();
+        (0..17_000).for_each(|_| put(&store, "a", 0));
+        store.commit().unwrap();
+        let stream = store.watch_stream();
+        for (end, start_revision) in [("b", 2), ("b", 17_000), ("", 17_000), ("b", 2)] {
+            let (key, range_end) = ("a".into(), end.into());
+            stream.create(&WatchCreateRequest {
+                key,
+                range_end,
+                start_revision,
+                ..Default::default()
+            });
+        }
+        let ids = [(); 8].map(|()| stream.next().unwrap().unwrap().watch_id);
+        assert_eq!(ids[4..], [0, 3, 1, 2]);
     }
 
     #[test]

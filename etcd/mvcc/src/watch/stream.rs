@@ -334,7 +334,7 @@ impl WatchStream {
         &self.store.shared
     }
 
-    fn revision(&self) -> i64 {
+    pub(super) fn revision(&self) -> i64 {
         self.shared().revision.load(Ordering::Acquire)
     }
 }

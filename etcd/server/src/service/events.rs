@@ -49,7 +49,7 @@ impl Events {
                 self.reading = None;
                 break response?;
             }
-            if self.stream.take_long_step() {
+            if self.stream.take_pause() {
                 self.reading = Some(sleep(HISTORY_PAUSE).map(|()| Ok(None)).boxed());
                 continue;
             }
