@@ -54,7 +54,9 @@ impl CommitPace {
         Self { changes: changes.unwrap_or(pace.changes), bytes: pace.bytes.min(bytes), ..pace }
     }
 
-    /// Returns the pace while many leases expire. Only the age and the size of the changes, and the operator's limit then count.
+    /// Returns the pace while many leases expire.
+    ///
+    /// It ignores the time for applying, and the default limit on changes.
     pub(super) fn in_storm(self) -> Self {
         let is_default = self.changes == Self::default().changes;
         let changes = if is_default { usize::MAX } else { self.changes };

@@ -140,9 +140,10 @@ fn healthier_voters(
             sync_time(report).zip(own).is_some_and(|(other, own)| other <= own / SPEEDUP_MIN)
         }
         // An etcd member does not report its health. Choose it only if this member is not ready.
-        Some(_) if condition.needs_restart || condition.is_stuck && is_due => report.may_be_well(),
-        // If all databases are slow, each looks well between two commits.
-        Some(_) if condition.is_stuck => report.well().is_some_and(|it| !it.has_stalled),
+        Some(_) if condition.is_unready() && is_due => report.may_be_well(),
+        Some(_) if *report == Report::Lacking => condition.needs_restart,
+        // If all databases are slow, each looks well between two commits. So skip voters that have stalled.
+        Some(_) if condition.is_unready() => report.well().is_some_and(|it| !it.has_stalled),
         Some(_) => sync_time(report).is_some_and(|time| time < SLOW_SYNC),
     });
     reports.sort_by_key(|(_, it)| (it.well().is_none(), sync_time(it).unwrap_or(Duration::MAX)));

@@ -42,7 +42,7 @@ pub(super) struct Rest {
 impl WalReader {
     /// Returns which durable bytes the log in `dir` has lost, if any. Call it at the end of the log.
     ///
-    /// No process may write the log meanwhile.
+    /// A concurrent write can look like a loss.
     ///
     /// # Errors
     ///

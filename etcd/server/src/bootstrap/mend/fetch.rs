@@ -148,7 +148,7 @@ async fn ask_hashes(peers: &Peers<'_>, revision: i64) -> Hashes {
     }
     let mut of_etcd = etcd.hashes(revision, ETCD_HASH_TIME_MAX).await;
     // For the revision of a compaction, etcd returns an error or the hash from before the compaction.
-    // An idle cluster may stay at that revision. So ask it for its current hash too, which has the number 0.
+    // An idle cluster may stay at that revision. So also request the current hash, with revision 0.
     let is_current = |it: &PeerHash| it.1.is_ok_and(|hash| hash.revision == revision);
     let may_be_idle = |it: &PeerHash| is_current(it) || it.1 == Err(NoHash::Compacted);
     etcd.urls.retain(|id, _| of_etcd.iter().any(|it| it.0 == *id && may_be_idle(it)));

@@ -42,6 +42,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 /// The time between two checks whether the operator has removed the damaged file.
 const FILE_PERIOD: Duration = Duration::from_secs(10);
+/// How long a fetched copy waits for a healthy majority. The log grows meanwhile.
+const COPY_AGE_MAX: Duration = Duration::from_secs(30);
 /// How much of the disk a copy must leave free, so that the log can begin its next segment.
 const SPARE_BYTES: u64 = 2 * SEGMENT_BYTES;
 
@@ -89,7 +91,7 @@ pub(super) async fn await_copy(config: &Config, assembly: &Assembly) -> Staged {
             let copy = fetch_while_running(config, assembly).await?;
             // A transfer can take long. The member stops only if it can start again, and no quorum needs it meanwhile.
             check_running_log(config)?;
-            check_peers(assembly).await.map(|()| copy)
+            await_peers(assembly).await.map(|()| copy)
         };
         let error = match Box::pin(attempt).await {
             Ok(copy) => return copy,
@@ -135,6 +137,16 @@ fn check_running_log(config: &Config) -> Result<(), NodeError> {
     // A log that grows during the read seems to have lost records too. But a second read then gets further.
     let Log { loss, last, .. } = read()?;
     loss.filter(|_| last == end).map_or(Ok(()), |loss| Err(loss.into()))
+}
+
+/// Repeats [`check_peers`] for a while, so that one slow answer does not cost a whole transfer.
+async fn await_peers(assembly: &Assembly) -> Result<(), MendError> {
+    let healthy = timeout(COPY_AGE_MAX, async {
+        while check_peers(assembly).await.is_err() {
+            sleep(PAUSE).await;
+        }
+    });
+    healthy.await.or(Err(MendError::NoMajority))
 }
 
 async fn check_peers(assembly: &Assembly) -> Result<(), MendError> {
@@ -202,13 +214,10 @@ async fn fetch_while_stopped(config: &Config, dir: &DataDir) -> Result<Staged, M
     let mut had_bad_copy = false;
     for _ in 1..ATTEMPTS {
         match fetcher.fetch(&known).await {
+            Err(MendError::NoMajority | MendError::NoCopy(_)) => {}
             // A compaction can spoil one comparison. More transfers would only burden the healthy members.
             Err(MendError::BadCopy(_)) if !had_bad_copy => had_bad_copy = true,
-            Err(error @ (MendError::BadCopy(_) | MendError::Disk(_) | MendError::NoRoom)) => {
-                return Err(error);
-            }
-            Ok(copy) => return Ok(copy),
-            Err(_) => {}
+            fetched => return fetched,
         }
         sleep(PAUSE).await;
     }
