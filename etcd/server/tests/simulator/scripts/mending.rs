@@ -14,7 +14,7 @@ use crate::scenario::outages::{crash_at, hang, swap};
 use raftwire_etcd::messages::MemberIdRequest;
 use raftwire_etcd::world::Incident;
 use raftwire_testkit::Disk;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use tokio::time::sleep;
 
 const SNAPSHOTS: &str = "--snapshot-count=20 --snapshot-catchup-entries=10";
@@ -22,6 +22,10 @@ const SNAPSHOTS: &str = "--snapshot-count=20 --snapshot-catchup-entries=10";
 fn file_has(host: &Host, suffix: &str, text: &str) -> bool {
     let bytes = host.drive.disk().contents(Path::new(&format!("{DATABASE}{suffix}")));
     bytes.unwrap_or_default().windows(text.len()).any(|it| it == text.as_bytes())
+}
+
+fn first_segment(host: &Host) -> PathBuf {
+    host.drive.disk().files().into_iter().find(|it| it.extension() == Some("wal".as_ref())).unwrap()
 }
 
 /// Waits until the member serves again. From then on, all checks for healthy members apply to it.
@@ -144,8 +148,7 @@ fn a_member_whose_log_has_lost_entries_does_not_mend_itself() {
             host.kill();
             flip(host);
             let disk = host.drive.disk();
-            let log = disk.files().into_iter().find(|it| it.extension() == Some("wal".as_ref()));
-            disk.open(&log.unwrap()).unwrap().truncate(8192).unwrap();
+            disk.open(&first_segment(host)).unwrap().truncate(8192).unwrap();
             await_words(host.number, "remove this member from the cluster").await;
             sleep(ms(10_000)).await;
             assert!(file_has(host, "", WRONG) && !file_has(host, ".damaged", WRONG));
@@ -180,8 +183,7 @@ fn a_running_member_with_a_hole_in_its_log_keeps_its_vote() {
             let (host, disk) = (followers[0], followers[0].drive.disk());
             let _no_restart = host.hold();
             flip(host);
-            let log = disk.files().into_iter().find(|it| it.extension() == Some("wal".as_ref()));
-            disk.open(&log.unwrap()).unwrap().write_durably_at(&[0; 4096], 8192).unwrap();
+            disk.open(&first_segment(host)).unwrap().write_durably_at(&[0; 4096], 8192).unwrap();
             await_words(host.number, "cannot mend itself").await;
             let _held = followers[1].take_down();
             put(&mut Client::at(cluster, leader.number), "key", 0).await.unwrap();
