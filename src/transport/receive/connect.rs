@@ -109,7 +109,8 @@ impl<'a, M: 'static> Opener<'a, M> {
         let mut opener = Self { context, peer, codec, url, compresses: identity.compresses };
         if identity.compresses && identity.dialect.is_none() {
             let mut client = opener.dial().await?;
-            // Each dial must name this member. A peer that has lost its data listens only briefly for its old cluster.
+            // The probe must carry this member's id. A peer that has lost its data learns from that id that its
+            // old cluster still runs. The peer waits only briefly for such a request.
             let head =
                 opener.get(&mut client, &named_probe_request(identity, peer.id, url)).await?;
             let (text, _) = client.text(&head, context.config.timeouts.head).await;

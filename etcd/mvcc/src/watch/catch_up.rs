@@ -41,7 +41,7 @@ struct History {
 impl WatchStream {
     /// Returns and clears the flag that asks the caller to pause.
     ///
-    /// The stream sets the flag when a watch that is far behind has gained on the writers.
+    /// The stream sets the flag when a watch is far behind, but reads revisions faster than clients write them.
     #[doc(hidden)]
     pub fn take_pause(&self) -> bool {
         self.pace.take_pause()
@@ -124,7 +124,7 @@ impl Client {
     /// Returns some of the watches that are behind: either one of a single key, or only ranges.
     ///
     /// The index knows the revisions of a key. Ranges need all changes, so they share them.
-    /// But a range that is close to the `current` revision does not wait for one that is far behind.
+    /// Range watches that are far behind form a separate group, so that their pauses do not delay the other watches.
     fn readers(&mut self, current: i64) -> Vec<Reader> {
         // The queue may have earlier events of a watch that has just fallen behind.
         if !self.is_empty() {
@@ -249,7 +249,9 @@ impl History {
         Self::take_before(i64::MAX, changes, end)
     }
 
-    /// Does what [`take`](Self::take) does, but ends before the revision `stop`. It takes at least one revision.
+    /// Takes whole revisions until they are large enough, or until the revision `stop`.
+    ///
+    /// The result always has the first revision of `changes`.
     fn take_before(
         stop: i64,
         changes: impl Iterator<Item = Result<Row, Error>>,

@@ -1,15 +1,16 @@
-//! How fast a watch that is far behind reads the history.
+//! Limits the read rate of a watch that is far behind.
 //!
-//! Short steps with pauses leave the processors to other calls. But the watch must stay faster than the writers.
+//! The watch reads the history in short steps, and pauses so that other calls get CPU time.
+//! It must still read revisions faster than clients write them.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64};
 
 /// A watch is far behind if it lacks more revisions than this.
 const FAR_REVISIONS: i64 = 10_000;
-/// How many revisions such a watch reads in one step while nobody writes.
+/// How many revisions a watch that is far behind reads in one step, if no client writes.
 const STEP_REVISIONS: i64 = 250;
-/// How many more revisions it reads for each one that was written since its last step.
+/// For each newly written revision, a watch reads this many extra revisions before it pauses.
 const SPEEDUP: i64 = 2;
 
 /// Returns whether a watch that needs the revision `from` is far behind the `current` one.
@@ -17,7 +18,7 @@ pub(super) const fn is_far(from: i64, current: i64) -> bool {
     from < current - FAR_REVISIONS
 }
 
-/// The pace of one stream.
+/// Decides how much history a watch stream reads, and when the stream pauses.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
     /// The revision of the store at the last step.
@@ -50,7 +51,7 @@ impl Step {
 impl Pace {
     /// Plans a step that begins at the revision `from`. The store is at the revision `current`.
     pub(super) fn begin(&self, from: i64, current: i64) -> Step {
-        // The limit matters for the first step, which sees all revisions as new.
+        // Without the upper limit, the first step would count the whole history as newly written.
         let written = (current - self.revision.load(Relaxed)).clamp(0, FAR_REVISIONS);
         let owed = (self.owed.load(Relaxed) + SPEEDUP * written).min(FAR_REVISIONS / 2);
         Step { from, current, owed }
@@ -64,7 +65,7 @@ impl Pace {
         self.may_pause.store(owed == 0 && is_far(next, step.current), Relaxed);
     }
 
-    /// Returns whether the stream should pause. It returns true once for a step.
+    /// Returns whether the stream should pause. Returns true at most once after each step.
     pub(super) fn take_pause(&self) -> bool {
         self.may_pause.load(Relaxed) && self.may_pause.swap(false, Relaxed)
     }

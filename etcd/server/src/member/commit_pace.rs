@@ -54,9 +54,10 @@ impl CommitPace {
         Self { changes: changes.unwrap_or(pace.changes), bytes: pace.bytes.min(bytes), ..pace }
     }
 
-    /// Returns the pace while many leases expire.
+    /// Returns the commit limits for the time in which many leases expire.
     ///
-    /// It ignores the time for applying, and the default limit on changes.
+    /// The time spent on applying entries then triggers no commit. The number of changes triggers a
+    /// commit only if the operator has set that limit.
     pub(super) fn in_storm(self) -> Self {
         let is_default = self.changes == Self::default().changes;
         let changes = if is_default { usize::MAX } else { self.changes };

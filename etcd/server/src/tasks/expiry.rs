@@ -27,7 +27,9 @@ const BATCHES_MAX: u32 = 300;
 ///
 /// Batches are large, because the leader waits for two round trips between them.
 const STORM_BATCH: usize = 20_000;
-/// How many revocations the leader proposes at once. A client's write waits behind only these.
+/// How many revocations the leader proposes at once.
+///
+/// The group is small, because a client's write may have to wait for the whole group.
 const STEP_LEASES: usize = 26;
 /// The time between two groups of revocations. The leader revokes up to 26 000 leases a second.
 const STEP_TIME: Duration = Duration::from_millis(1);

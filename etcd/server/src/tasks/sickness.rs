@@ -142,7 +142,7 @@ fn healthier_voters(
         // An etcd member does not report its health. Choose it only if this member is not ready.
         Some(_) if condition.is_unready() && is_due => report.may_be_well(),
         Some(_) if *report == Report::Lacking => condition.needs_restart,
-        // If all databases are slow, each looks well between two commits. So skip voters that have stalled.
+        // A voter with a slow database looks healthy between two commits. So skip voters whose disk has stalled recently.
         Some(_) if condition.is_unready() => report.well().is_some_and(|it| !it.has_stalled),
         Some(_) => sync_time(report).is_some_and(|time| time < SLOW_SYNC),
     });

@@ -26,14 +26,14 @@ fn places(bytes: &[u8], text: &str) -> Vec<usize> {
     windows.filter(|(_, window)| *window == text.as_bytes()).map(|(place, _)| place).collect()
 }
 
-/// Starts a cluster that has the right value.
+/// Starts three members, and writes the value [`RIGHT`].
 fn start(mends: bool, third: Program) -> Cluster {
     let mut cluster = Cluster::new(3, &[]);
     cluster[1].wrapper = vec!["env".into(), format!("RAFTWIRE_MEND={mends}").into()];
     with_right_value(cluster.run([Program::Raftwire, Program::Raftwire, third]))
 }
 
-/// Writes the right value to the file of member 1, in a page that no commit needs.
+/// Writes the value [`RIGHT`] to the database of member 1, in a page that later commits do not touch.
 fn with_right_value(cluster: Cluster) -> Cluster {
     for (key, text) in [("account", RIGHT), ("a", "second value"), ("b", "third value")] {
         cluster[1].put(key, format!("{text:5000}"));
@@ -172,7 +172,7 @@ fn a_member_that_mends_the_directory_of_the_last_old_etcd_holds_its_version() {
     let programs = [old, Program::Raftwire, Program::Etcd("3.7")];
     let cluster = with_right_value(Cluster::mixed(&programs, "3.6", &[]));
     cluster.kill(1);
-    // Only the two meta pages stay.
+    // Zero the whole database, except for its two meta pages.
     let mut bytes = fs::read(file(&cluster, 1)).unwrap();
     bytes[2 * rustix::param::page_size()..].fill(0);
     fs::write(file(&cluster, 1), bytes).unwrap();

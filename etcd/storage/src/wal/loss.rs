@@ -42,7 +42,7 @@ pub(super) struct Rest {
 impl WalReader {
     /// Returns which durable bytes the log in `dir` has lost, if any. Call it at the end of the log.
     ///
-    /// A concurrent write can look like a loss.
+    /// If a process writes the log during the read, this function may report a loss by mistake.
     ///
     /// # Errors
     ///

@@ -42,9 +42,9 @@ const PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 /// The time between two checks whether the operator has removed the damaged file.
 const FILE_PERIOD: Duration = Duration::from_secs(10);
-/// How long a fetched copy waits for a healthy majority. The log grows meanwhile.
+/// How long the member waits for a healthy majority after a transfer. The log grows meanwhile.
 const COPY_AGE_MAX: Duration = Duration::from_secs(30);
-/// How much of the disk a copy must leave free, so that the log can begin its next segment.
+/// The disk space that must stay free during a transfer, so that the log can create its next segment.
 const SPARE_BYTES: u64 = 2 * SEGMENT_BYTES;
 
 /// Why the member does not mend itself.
@@ -89,7 +89,7 @@ pub(super) async fn await_copy(config: &Config, assembly: &Assembly) -> Staged {
             // The member could not start with a copy that is older than its last snapshot.
             keeps_log.store(true, Ordering::SeqCst);
             let copy = fetch_while_running(config, assembly).await?;
-            // A transfer can take long. The member stops only if it can start again, and no quorum needs it meanwhile.
+            // The log or a peer may have failed during the transfer. Check both again before the member restarts.
             check_running_log(config)?;
             await_peers(assembly).await.map(|()| copy)
         };
@@ -134,12 +134,12 @@ async fn fetch_while_running(config: &Config, assembly: &Assembly) -> Result<Sta
 fn check_running_log(config: &Config) -> Result<(), NodeError> {
     let read = || Log::read(&*config.world.disk(), &wal_dir(config), 0);
     let Log { loss: Some(_), last: end, .. } = read()? else { return Ok(()) };
-    // A log that grows during the read seems to have lost records too. But a second read then gets further.
+    // A concurrent write can cause a false report of a loss. In that case, a second read finds more entries.
     let Log { loss, last, .. } = read()?;
     loss.filter(|_| last == end).map_or(Ok(()), |loss| Err(loss.into()))
 }
 
-/// Repeats [`check_peers`] for a while, so that one slow answer does not cost a whole transfer.
+/// Repeats [`check_peers`] for a while, so that the member does not discard its copy after one slow answer.
 async fn await_peers(assembly: &Assembly) -> Result<(), MendError> {
     let healthy = timeout(COPY_AGE_MAX, async {
         while check_peers(assembly).await.is_err() {
@@ -215,7 +215,7 @@ async fn fetch_while_stopped(config: &Config, dir: &DataDir) -> Result<Staged, M
     for _ in 1..ATTEMPTS {
         match fetcher.fetch(&known).await {
             Err(MendError::NoMajority | MendError::NoCopy(_)) => {}
-            // A compaction can spoil one comparison. More transfers would only burden the healthy members.
+            // A concurrent compaction can make the hashes differ. Retry only once, because each transfer loads a healthy member.
             Err(MendError::BadCopy(_)) if !had_bad_copy => had_bad_copy = true,
             fetched => return fetched,
         }

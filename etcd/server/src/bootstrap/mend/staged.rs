@@ -55,7 +55,7 @@ impl Drop for Staged {
     }
 }
 
-/// A copy that fits the log of the stopped member.
+/// A database copy that has passed all checks of a start.
 pub(super) struct Checked {
     copy: Staged,
     has_old_version: bool,

@@ -23,7 +23,7 @@ fn the_leader_keeps_the_pace_of_etcd_and_waits_once_for_a_member_that_hangs() {
     until_true("the first leases end", || count(1) < 4000);
     cluster[3].signal(Signal::STOP);
     until_true("all leases end", || count(1) == 0);
-    // The pace takes 4 s, and the wait 5 s.
+    // The leader needs 4 s to revoke the leases, and waits 5 s for the paused member.
     assert!(end.elapsed() > Duration::from_secs(7), "{:?}", end.elapsed());
     cluster[3].signal(Signal::CONT);
     for left in (0..4000).step_by(500).rev() {

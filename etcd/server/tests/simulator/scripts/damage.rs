@@ -213,7 +213,7 @@ fn the_only_member_finds_a_hole_in_its_log_without_the_witness_and_starts_only_b
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn the_first_member_of_a_grown_cluster_serves_neither_an_empty_nor_an_old_directory() {
-    // The members compress in the last of these seeds.
+    // Run six seeds, because the runner turns on peer compression for the sixth seed.
     run_seeds(6, |_| {
         with_cluster(
             Plan { latency: ms(one_of(&[1, 20, 40])), ..Plan::quiet(1) },
@@ -225,7 +225,7 @@ fn the_first_member_of_a_grown_cluster_serves_neither_an_empty_nor_an_old_direct
                 for disk in (0..4).flat_map(|_| [FaultDisk::new(0), old.copy()]) {
                     let held = first.take_down();
                     first.drive.0.with(|it| it.disk = disk);
-                    // The other member restarts, and then slows down its dials.
+                    // Restart the other member, and wait until its reconnect delay is at the maximum.
                     cluster.hosts()[1].kill();
                     sleep(ms(3000) + up_to(ms(1000))).await;
                     drop(held);

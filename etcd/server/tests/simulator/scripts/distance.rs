@@ -70,7 +70,7 @@ fn a_far_follower_saves_a_round_trip_unless_a_member_takes_no_part() {
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_snapshot_over_a_link_of_20_mbit_causes_no_election() {
-    // The members compress in the last of these seeds.
+    // Run six seeds, because the runner turns on peer compression for the sixth seed.
     run_seeds(6, |_| {
         let plan = Plan { latency: ms(20), value_bytes_max: 1 << 19, ..Plan::quiet(3) };
         let plan = plan.with_flags("--snapshot-count=10 --snapshot-catchup-entries=5");

@@ -178,7 +178,7 @@ fn a_stuck_leader_does_not_hand_over_to_stalled_members_again_and_again() {
     let runs = run_seeds(1, |_| {
         with_cluster(plan_for_floods(), async |cluster| {
             let (leader, followers) = roles(cluster);
-            // The first handover begins the pause.
+            // Cause one leadership transfer. The member must then wait 10 s before its next transfer.
             hang(leader, Area::State, GOAL);
             write(&mut Client::at(cluster, leader.number)).await.unwrap();
             sleep(GOAL + ms(500)).await;
