@@ -1,6 +1,7 @@
 //! Changes that are not in the file yet.
 
 use crate::deletions::Deletions;
+use crate::index::hint;
 use crate::loans::Loan;
 use crate::revision::{ROW_KEY_BYTES_MAX, Revision, RowKey};
 use crate::row::Row;
@@ -18,13 +19,16 @@ pub(crate) struct Unsaved {
     /// The rows that the compaction removed.
     removed: Vec<RowKey>,
     /// The changes of other buckets. `None` deletes the key.
-    others: BTreeMap<(&'static str, Bytes), Option<Bytes>>,
+    others: BTreeMap<&'static str, BTreeMap<HintedKey, Option<Bytes>>>,
     /// The index and term of the last entry that was applied.
     applied: Option<(u64, u64)>,
     /// Gets the snapshot that contains these changes, and no later ones.
     pub(crate) frozen: Weak<Loan>,
     bytes: usize,
 }
+
+/// A key's [`hint`], followed by the key. The order is that of the keys, but most comparisons read only the hint.
+type HintedKey = (u64, Bytes);
 
 /// One or more rows of the bucket `key`.
 #[derive(Clone, Debug)]
@@ -56,7 +60,7 @@ impl Unsaved {
     /// Sets a key of another bucket, or deletes it.
     pub(crate) fn set(&mut self, bucket: &'static str, key: Bytes, value: Option<Bytes>) {
         self.bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
-        self.others.insert((bucket, key), value);
+        self.others.entry(bucket).or_default().insert((hint(&key), key), value);
     }
 
     pub(crate) fn set_applied(&mut self, index: u64, term: u64) {
@@ -74,7 +78,7 @@ impl Unsaved {
 
     /// Returns the changed value of a key in another bucket, which is `None` if it was deleted.
     pub(crate) fn value(&self, bucket: &'static str, key: &Bytes) -> Option<&Option<Bytes>> {
-        self.others.get(&(bucket, key.clone()))
+        self.others.get(bucket)?.get(&(hint(key), key.clone()))
     }
 
     /// Returns the changes of another bucket.
@@ -82,8 +86,7 @@ impl Unsaved {
         &self,
         bucket: &'static str,
     ) -> impl Iterator<Item = (&Bytes, &Option<Bytes>)> {
-        let changes = self.others.range((bucket, Bytes::new())..);
-        changes.take_while(move |((name, _), _)| *name == bucket).map(|((_, key), v)| (key, v))
+        self.others.get(bucket).into_iter().flatten().map(|((_, key), value)| (key, value))
     }
 
     /// Returns the rows from revision `main` on.
@@ -104,8 +107,8 @@ impl Unsaved {
 
     /// Returns the number of changes, and the size of their keys and values.
     pub(crate) fn size(&self) -> (usize, usize) {
-        let changes = self.changes.len() + self.removed.len() + self.others.len();
-        (changes, self.bytes)
+        let others: usize = self.others.values().map(BTreeMap::len).sum();
+        (self.changes.len() + self.removed.len() + others, self.bytes)
     }
 
     pub(crate) fn batch(&self) -> Batch {
@@ -119,10 +122,12 @@ impl Unsaved {
         for key in &self.removed {
             batch.delete(schema::KEY, key.to_vec());
         }
-        for ((bucket, key), value) in &self.others {
-            match value {
-                Some(value) => batch.put(*bucket, key.clone(), value.clone()),
-                None => batch.delete(*bucket, key.clone()),
+        for (bucket, changes) in &self.others {
+            for ((_, key), value) in changes {
+                match value {
+                    Some(value) => batch.put(*bucket, key.clone(), value.clone()),
+                    None => batch.delete(*bucket, key.clone()),
+                }
             }
         }
         if let Some((index, term)) = self.applied {

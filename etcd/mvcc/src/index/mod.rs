@@ -7,7 +7,7 @@ mod history;
 mod node;
 
 pub(crate) use history::{History, Latest, Visible};
-pub(crate) use node::Key;
+pub(crate) use node::{Key, hint};
 
 use history::Left;
 use node::Node;

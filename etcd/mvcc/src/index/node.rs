@@ -178,7 +178,7 @@ impl<T> Node<T> {
 }
 
 /// Returns the first 8 bytes of a key as a number, with zeros for missing ones. A lower hint has the lower key.
-fn hint(key: &[u8]) -> u64 {
+pub(crate) fn hint(key: &[u8]) -> u64 {
     match key.first_chunk() {
         Some(first) => u64::from_be_bytes(*first),
         None => (0..).zip(key).fold(0, |hint, (at, byte)| hint | u64::from(*byte) << (56 - 8 * at)),
