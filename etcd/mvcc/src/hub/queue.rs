@@ -29,8 +29,8 @@ pub(crate) struct Client {
     pub(crate) watches: BTreeMap<i64, Box<Watch>>,
     /// The watches that are behind.
     pub(crate) behind: BTreeSet<i64>,
-    /// The id at which the next search in `behind` starts, so that every watch gets a turn.
-    pub(crate) next_reader: i64,
+    /// The groups of watches in `behind` that have not read the history in this round. The last group is next.
+    pub(crate) round: Vec<Vec<i64>>,
     /// The id to try first for a watch whose client does not choose one.
     pub(crate) next_id: i64,
     /// Whether a request for progress waits for the watches that are behind.

@@ -80,7 +80,8 @@ impl WatchStream {
                 None => saved.history(from, step.end()),
             };
             // If the read fails, these watches stay first in the queue. Otherwise the blocking retry would serve other watches.
-            let history = history.inspect_err(|_| self.queue.lock().next_reader = readers[0].id)?;
+            let ids = readers.iter().map(|reader| reader.id);
+            let history = history.inspect_err(|_| self.queue.lock().round.push(ids.collect()))?;
             collect(&mut readers, &history.changes)?;
             self.advance(&readers, history.next, None);
             self.pace.finish(step, history.next);
@@ -122,36 +123,59 @@ impl Reader {
 
 impl Client {
     /// Returns some of the watches that are behind: either one of a single key, or only ranges.
-    ///
-    /// The index knows the revisions of a key. Ranges need all changes, so they share them.
-    /// Range watches that are far behind form a separate group, so that their pauses do not delay the other watches.
     fn readers(&mut self, current: i64) -> Vec<Reader> {
         // The queue may have earlier events of a watch that has just fallen behind.
         if !self.is_empty() {
             return Vec::new();
         }
-        let ids = self.behind.range(self.next_reader..).chain(&self.behind).take(self.behind.len());
-        let (mut readers, mut skipped): (Vec<Reader>, _) = (Vec::new(), None);
-        for id in ids {
-            let Some(watch) = self.watches.get(id) else { continue };
-            let Position::Behind(from) = watch.position else { continue };
-            let watch = watch.clone();
-            let reader = Reader { id: *id, watch, from, events: Vec::new(), revision: 0 };
-            let is_key = reader.key().is_some();
-            let fits =
-                |first: &Reader| !is_key && is_far(first.from, current) == is_far(from, current);
-            if readers.first().is_none_or(fits) {
-                readers.push(reader);
-            } else {
-                skipped = skipped.or(Some(*id));
+        loop {
+            if self.round.is_empty() {
+                self.round = self.plan_round(current);
             }
-            if readers.len() == WATCHES_MAX || readers[0].key().is_some() {
-                break;
+            let Some(ids) = self.round.pop() else { return Vec::new() };
+            let readers = ids.iter().filter_map(|&id| {
+                let (watch, from) = self.late_watch(id)?;
+                Some(Reader {
+                    id,
+                    watch: watch.clone().into(),
+                    from,
+                    events: Vec::new(),
+                    revision: 0,
+                })
+            });
+            // Since the round began, a watch of a single key may have taken the id of a canceled range.
+            let readers: Vec<_> =
+                readers.filter(|it| ids.len() == 1 || it.key().is_none()).collect();
+            if !readers.is_empty() {
+                return readers;
             }
         }
-        let after = readers.last().map_or(0, |reader| reader.id.saturating_add(1));
-        self.next_reader = skipped.unwrap_or(after);
-        readers
+    }
+
+    /// Divides the watches that are behind into groups that read the history together.
+    ///
+    /// The index knows the revisions of a single key. Ranges need all changes, so they share them.
+    /// Ranges that are far behind have their own groups, so that the other ranges need not wait for them.
+    fn plan_round(&self, current: i64) -> Vec<Vec<i64>> {
+        let (mut groups, mut near, mut far) = (Vec::new(), Vec::new(), Vec::new());
+        for &id in &self.behind {
+            match self.late_watch(id) {
+                Some((watch, _)) if watch.range.end == End::Single => groups.push(vec![id]),
+                Some((_, from)) if is_far(from, current) => far.push(id),
+                Some(_) => near.push(id),
+                None => {}
+            }
+        }
+        groups.extend(near.chunks(WATCHES_MAX).chain(far.chunks(WATCHES_MAX)).map(Vec::from));
+        groups.sort_unstable_by(|a, b| b.cmp(a));
+        groups
+    }
+
+    /// Returns a watch that is behind, and the first revision that it needs.
+    fn late_watch(&self, id: i64) -> Option<(&Watch, i64)> {
+        let watch = self.watches.get(&id)?;
+        let Position::Behind(from) = watch.position else { return None };
+        Some((watch, from))
     }
 
     /// Returns the watch of a reader, unless the client has canceled it. Another watch may have its id by now.
@@ -269,5 +293,54 @@ impl History {
             taken.push(change);
         }
         Ok(Self { changes: taken, next: end })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::fixtures::{empty_store, put};
+    use crate::messages::WatchCreateRequest;
+    use crate::watch::WatchStream;
+
+    fn watch(stream: &WatchStream, watch_id: i64, (end, start_revision): (&'static str, i64)) {
+        let (key, range_end) = ("a".into(), end.into());
+        stream.create(&WatchCreateRequest {
+            key,
+            range_end,
+            start_revision,
+            watch_id,
+            ..Default::default()
+        });
+        assert!(stream.next().unwrap().unwrap().created);
+    }
+
+    #[test]
+    fn each_watch_reads_once_in_a_round_and_ranges_share_their_reads() {
+        let store = empty_store();
+        (0..9).for_each(|_| put(&store, "a", 0));
+        let stream = store.watch_stream();
+        // At revision 10 005, these are a far range, a near range and a single key.
+        let kinds = [("b", 2), ("b", 9), ("", 2)];
+        (1..=3000).zip(kinds.iter().cycle()).for_each(|(id, kind)| watch(&stream, id, *kind));
+        for _ in 0..2 {
+            let round = (0..2 + 2 + 1000).flat_map(|_| stream.queue.lock().readers(10_005));
+            let mut ids: Vec<_> = round.map(|reader| reader.id).collect();
+            ids.sort_unstable();
+            assert!(ids.into_iter().eq(1..=3000));
+        }
+    }
+
+    #[test]
+    fn a_key_that_takes_the_id_of_a_range_reads_alone() {
+        let store = empty_store();
+        put(&store, "a", 0);
+        let stream = store.watch_stream();
+        (1..).zip(["", "b", "b"]).for_each(|(id, end)| watch(&stream, id, (end, 2)));
+        let next = || stream.queue.lock().readers(2).iter().map(|it| it.id).collect::<Vec<_>>();
+        assert_eq!(next(), [1]);
+        stream.cancel(2);
+        assert!(stream.next().unwrap().unwrap().canceled);
+        watch(&stream, 2, ("", 2));
+        assert_eq!([next(), next(), next()], [[3], [1], [2]]);
     }
 }
