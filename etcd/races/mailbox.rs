@@ -36,7 +36,7 @@ fn serve(mailbox: &Mailbox<Tally>) -> Vec<usize> {
         for proposal in taken.proposals.drain(..) {
             assert_eq!(proposal.data[..], proposal.request.to_be_bytes());
             position += 1;
-            proposal.answer.send(Ok(position)).unwrap();
+            proposal.answer.unwrap().send(Ok(position)).unwrap();
         }
         for request in taken.requests.drain(..) {
             let ClientRequest::Read { answer } = request else {

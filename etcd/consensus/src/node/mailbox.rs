@@ -29,7 +29,8 @@ use std::sync;
 pub(super) struct QueuedRequest<O> {
     pub(super) request: u64,
     pub(super) data: Bytes,
-    pub(super) answer: Answer<Result<O, ProposeError>>,
+    /// Only the last request of a group has an answer.
+    pub(super) answer: Option<Answer<Result<O, ProposeError>>>,
     /// When the client made the request, or 0 if times are not recorded.
     pub(super) proposed_ns: u64,
     line: Line,
@@ -103,7 +104,7 @@ impl<S: StateMachine> Queues<S> {
         let is_outdated = |it: &mut QueuedRequest<S::Outcome>| matches!(it.line, Line::Leading(term) if Some(term) != led_term);
         for proposal in self.proposals.extract_if(.., is_outdated) {
             // An error means that the client has left.
-            let _ = proposal.answer.send(Err(ProposeError::Dropped));
+            let _ = proposal.answer.map(|it| it.send(Err(ProposeError::Dropped)));
         }
     }
 }
@@ -210,37 +211,45 @@ impl<S: StateMachine> Mailbox<S> {
         line: Line,
         encode: impl FnOnce(u64, &mut BytesMut),
     ) -> oneshot::Receiver<Result<S::Outcome, ProposeError>> {
+        self.propose_group(line, std::iter::once(encode))
+    }
+
+    /// Queues requests together, and returns the answer to the last one.
+    pub(super) fn propose_group(
+        &self,
+        line: Line,
+        mut group: impl ExactSizeIterator<Item = impl FnOnce(u64, &mut BytesMut)>,
+    ) -> oneshot::Receiver<Result<S::Outcome, ProposeError>> {
         let proposed_ns = self.recorder.moment().unwrap_or_default();
         let (answer, receiver) = oneshot::channel();
-        let request = self.next_id();
         let mut queues = self.queues();
-        if !self.has_ended() {
-            let Queues { proposals, held, encoded, proposed_bytes, .. } = &mut *queues;
-            let is_first = line == Line::First && proposals.len() < FIRST_PROPOSALS_MAX;
-            if !is_first && *proposed_bytes > PROPOSED_BYTES_MAX {
-                let _ = answer.send(Err(ProposeError::TooManyRequests));
-                return receiver;
-            }
+        if self.has_ended() {
+            return receiver;
+        }
+        let Queues { proposals, held, encoded, proposed_bytes, .. } = &mut *queues;
+        let is_first = line == Line::First && proposals.len() < FIRST_PROPOSALS_MAX;
+        if !is_first && *proposed_bytes > PROPOSED_BYTES_MAX {
+            let _ = answer.send(Err(ProposeError::TooManyRequests));
+            return receiver;
+        }
+        let mut answer = Some(answer);
+        while let Some(encode) = group.next() {
             if encoded.capacity() < ENCODED_BYTES_MIN {
                 *encoded = BytesMut::with_capacity(ENCODED_BYTES);
             }
+            let request = self.next_id();
             encode(request, encoded);
-            let proposal = QueuedRequest {
-                request,
-                data: encoded.split().freeze(),
-                answer,
-                proposed_ns,
-                line,
-            };
+            let (data, answer) = (encoded.split().freeze(), answer.take_if(|_| group.len() == 0));
+            let proposal = QueuedRequest { request, data, answer, proposed_ns, line };
             if is_first {
                 proposals.push(proposal);
             } else {
                 *proposed_bytes += counted_bytes(&proposal.data);
                 held.push_back(proposal);
             }
-            drop(queues);
-            self.wake();
         }
+        drop(queues);
+        self.wake();
         receiver
     }
 
@@ -323,7 +332,7 @@ impl<S: StateMachine> Mailbox<S> {
         {
             queues.proposed_bytes -= counted_bytes(&proposal.data);
             // An overloaded log has no time for a client that has given up.
-            if !(is_overloaded && proposal.answer.is_closed()) {
+            if !(is_overloaded && proposal.answer.as_ref().is_some_and(Answer::is_closed)) {
                 taken.proposals.push(proposal);
                 room -= 1;
             }
@@ -440,6 +449,21 @@ mod tests {
         assert!(mailbox.propose(Line::First, |_, _| ()).try_recv().is_err());
         mailbox.swap(&mut Queues::default(), 1);
         assert!(propose().try_recv().is_err());
+    }
+
+    #[test]
+    fn a_group_has_one_answer_and_ends_with_its_term() {
+        let (mailbox, mut taken) = (mailbox(), Queues::default());
+        let group = (0..3_u8).map(|byte| move |_, out: &mut BytesMut| out.extend([byte]));
+        let mut answer = mailbox.propose_group(Line::Leading(7), group);
+        // An overloaded log must not take a request without an answer for an abandoned one.
+        let _waiting = mailbox.propose(Line::Normal, |_, _| ());
+        mailbox.swap(&mut taken, 3);
+        taken.drop_outdated(Some(7));
+        let requests = taken.proposals.iter().map(|it| (it.data[0], it.answer.is_some()));
+        assert_eq!(requests.collect::<Vec<_>>(), [(0, false), (1, false), (2, true)]);
+        taken.drop_outdated(Some(8));
+        assert_eq!((taken.proposals.len(), answer.try_recv()), (0, Ok(Err(ProposeError::Dropped))));
     }
 
     #[test]

@@ -47,6 +47,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 use tracing::{Instrument, debug_span};
 
 /// The longest wait before the member dials a peer again.
@@ -188,6 +189,19 @@ impl<S: StateMachine> Node<S> {
         encode: impl FnOnce(u64, &mut BytesMut),
     ) -> Result<S::Outcome, ProposeError> {
         self.propose_in(Line::Leading(term), bytes, encode).await
+    }
+
+    /// Proposes short requests as [`propose_as_leader`](Self::propose_as_leader) does, in one turn if the log has room.
+    ///
+    /// Returns the answer to the last request, which says nothing about the others.
+    /// The group counts as one open proposal, so the caller must limit the number of open requests.
+    #[doc(hidden)]
+    pub fn propose_group_as_leader(
+        &self,
+        term: u64,
+        group: impl ExactSizeIterator<Item = impl FnOnce(u64, &mut BytesMut)>,
+    ) -> oneshot::Receiver<Result<S::Outcome, ProposeError>> {
+        self.mailbox().propose_group(Line::Leading(term), group)
     }
 
     async fn propose_in(

@@ -52,7 +52,7 @@ pub(super) async fn run<S: StateMachine>(
         queues: Queues::default(),
         is_stopping: false,
         voters_changed: true,
-        published_commit: 0,
+        published_ends: (0, 0),
         removed_ticks: 0,
         jobs: JoinSet::new(),
     };
@@ -114,7 +114,8 @@ struct NodeLoop<S: StateMachine> {
     queues: Queues<S>,
     is_stopping: bool,
     voters_changed: bool,
-    published_commit: u64,
+    /// The commit index and the last index in the status.
+    published_ends: (u64, u64),
     /// The ticks since the cluster removed this member.
     removed_ticks: u32,
     jobs: JoinSet<()>,
@@ -155,7 +156,7 @@ impl<S: StateMachine> NodeLoop<S> {
                 self.tick()?;
             }
             self.take_queues()?;
-            self.publish_commit();
+            self.publish_log_ends();
             self.member.set_time(self.late_timer.now());
             self.start_jobs();
             if self.is_stopping {
@@ -205,11 +206,12 @@ impl<S: StateMachine> NodeLoop<S> {
         let mut waiters = self.waiters.lock();
         let now = waiters.now(self.member.ticket());
         for QueuedRequest { request, answer, .. } in proposals.drain(..) {
-            match proposed {
-                Ok(()) => waiters.proposals.add(request, now, answer),
-                Err(error) => {
+            match (proposed, answer) {
+                (Ok(()), Some(answer)) => waiters.proposals.add(request, now, answer),
+                (Ok(()), None) => {}
+                (Err(error), answer) => {
                     self.member.metrics.failed_proposals.inc();
-                    let _ = answer.send(Err(error));
+                    let _ = answer.map(|it| it.send(Err(error)));
                 }
             }
         }
@@ -232,7 +234,7 @@ impl<S: StateMachine> NodeLoop<S> {
         yield_once().await;
         catch_panic(|| {
             self.member.persist(send)?;
-            self.publish_commit();
+            self.publish_log_ends();
             self.member.end_turn()
         })??;
         snapshots.into_iter().for_each(|snapshot| self.send_snapshot(snapshot));
@@ -289,9 +291,12 @@ impl<S: StateMachine> NodeLoop<S> {
 
     /// Publishes the commit index before its entries are applied. So a client that has seen an entry never gets a
     /// lower index.
-    fn publish_commit(&mut self) {
+    ///
+    /// Publishes the last index before its fsync, so that background work can see that a write is in progress.
+    fn publish_log_ends(&mut self) {
         let (commit, last_index) = self.member.log_ends();
-        if std::mem::replace(&mut self.published_commit, commit) != commit {
+        if std::mem::replace(&mut self.published_ends, (commit, last_index)) != (commit, last_index)
+        {
             self.mailbox.status.send_if_modified(|status| {
                 (status.commit, status.last_index) = (commit, last_index);
                 false

@@ -1,14 +1,15 @@
 //! A leader revokes the leases that have expired.
 
+mod revoker;
+
 use crate::member::leadership::{confirm_term, led, led_term};
 use crate::member::{Member, leases};
-use crate::messages::LeaseRevokeRequest;
 use crate::peer::{Others, Report};
-use crate::state::Operation;
 use raftwire::MemberId;
+use revoker::Revoker;
 use std::time::Duration;
-use tokio::task::{JoinSet, yield_now};
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio::task::yield_now;
+use tokio::time::sleep;
 
 /// The shortest pause between two checks for expired leases.
 const PERIOD: Duration = Duration::from_millis(100);
@@ -27,19 +28,13 @@ const BATCHES_MAX: u32 = 300;
 ///
 /// Batches are large, because the leader waits for two round trips between them.
 const STORM_BATCH: usize = 20_000;
-/// How many revocations the leader proposes at once.
-///
-/// The group is small, because a client's write may have to wait for the whole group.
-const STEP_LEASES: usize = 26;
-/// The time between two groups of revocations. The leader revokes up to 26 000 leases a second.
-const STEP_TIME: Duration = Duration::from_millis(1);
-/// How many revocations may be in progress. That leaves a quarter of the log's 2048 open proposals to clients.
-const OPEN_MAX: usize = 1536;
+/// How many leases of a batch are sorted together. Sorting can delay a lease by this many revocations, or 0.2 s.
+const SORTED_LEASES: usize = 5000;
 
 pub(super) async fn run(member: &Member, others: &Others) {
     let node = &member.server.node;
     let (machine, store) = (node.machine(), node.machine().store());
-    let (mut seen_term, mut timed_term) = (None, None);
+    let (mut seen_term, mut timed_term, mut revoker) = (None, None, Revoker::default());
     loop {
         tokio::select! {
             () = node.wait_for(|status| led(status) != seen_term) => {}
@@ -59,7 +54,7 @@ pub(super) async fn run(member: &Member, others: &Others) {
         }
         tokio::select! {
             biased;
-            () = revoke_expired(member, others, term) => {}
+            () = revoke_expired(member, others, term, &mut revoker) => {}
             () = node.wait_for(|status| led(status) != Some(term)) => {}
         }
     }
@@ -69,16 +64,20 @@ pub(super) async fn run(member: &Member, others: &Others) {
 ///
 /// etcd commits its database after each revocation, and refuses writes if it falls far behind. So in a
 /// cluster with etcd members, the leader uses small batches and waits for those members.
-async fn revoke_expired(member: &Member, others: &Others, term: u64) {
-    let (mut count_max, mut awaited, mut open) = (ETCD_BATCH, Vec::new(), JoinSet::new());
+async fn revoke_expired(member: &Member, others: &Others, term: u64, revoker: &mut Revoker) {
+    let (mut count_max, mut awaited) = (ETCD_BATCH, Vec::new());
     for batch in 0..BATCHES_MAX {
         let pause = sleep(PERIOD);
-        let expired = take_expired(member, count_max).await;
+        let mut expired = take_expired(member, count_max).await;
+        if expired.len() > ETCD_BATCH {
+            // The store keeps leases in the order of their ids, so this order has fewer cache misses.
+            expired.chunks_mut(SORTED_LEASES).for_each(<[i64]>::sort_unstable);
+        }
         // If this member was replaced before the leases expired, their clients may have renewed them elsewhere.
         if expired.is_empty() || confirm_term(member, term).await.is_err() {
             break;
         }
-        revoke(member, term, &expired, &mut open).await;
+        revoker.revoke(member, term, &expired).await;
         if expired.len() < ETCD_BATCH {
             break;
         }
@@ -87,14 +86,13 @@ async fn revoke_expired(member: &Member, others: &Others, term: u64) {
             count_max = if awaited.is_empty() { STORM_BATCH } else { ETCD_BATCH };
         } else if count_max == STORM_BATCH {
             // After a long batch, the store would report the leases of open revocations again.
-            while open.join_next().await.is_some() {}
+            revoker.finish().await;
         } else if batch % ETCD_LAG_BATCHES == 0 {
             // A member that hangs delays the leases only once.
             awaited = others.await_applied(&awaited, ETCD_WAIT_MAX).await;
         }
         pause.await;
     }
-    open.detach_all();
 }
 
 /// Takes a few leases at a time, because renewals and raft's thread need the same lock.
@@ -108,27 +106,6 @@ async fn take_expired(member: &Member, count_max: usize) -> Vec<i64> {
             return expired;
         }
         yield_now().await;
-    }
-}
-
-/// Proposes the revocations in small steps, and adds them to `open`.
-async fn revoke(member: &Member, term: u64, ids: &[i64], open: &mut JoinSet<()>) {
-    let mut steps = interval(STEP_TIME);
-    steps.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    for step in ids.chunks(STEP_LEASES) {
-        steps.tick().await;
-        while open.len() >= OPEN_MAX {
-            open.join_next().await;
-        }
-        // During the waits, a lease may have been revoked, and its id granted again.
-        for &id in step.iter().filter(|id| member.store().is_lease_reported(**id)) {
-            let (server, root) = (member.server.clone(), member.root());
-            open.spawn(async move {
-                let revoke = Operation::LeaseRevoke(LeaseRevokeRequest { id });
-                // A later leader gives the lease new time, and renews it.
-                let _ = server.propose_as_leader(term, root, revoke).await;
-            });
-        }
     }
 }
 

@@ -2,12 +2,15 @@
 
 use super::calls::*;
 use super::failover::under_load;
-use super::{roles, run_on_three};
+use super::{roles, run_on_three, run_seeds};
 use crate::cluster::{Client, Host, until, within};
 use crate::machine::drive::Area;
+use crate::machine::scheduler::now;
 use crate::machine::{ms, up_to};
+use crate::plan::Plan;
 use crate::scenario::operator::{await_health, move_leader, stop_all};
 use crate::scenario::outages::hang;
+use crate::scenario::with_cluster;
 use futures_util::future::join_all;
 use prost::Message;
 use raftwire_etcd::messages::*;
@@ -48,6 +51,51 @@ fn each_of_many_leases_ends_within_a_second_of_its_time() {
     });
 }
 
+/// Grants the leases from 1 to `count`, each for 4 s.
+async fn grant_many(client: &mut Client, count: i64) {
+    let connection = client.connect().await.unwrap();
+    let grant = async |id| {
+        connection.call::<()>("Lease/LeaseGrant", &LeaseGrantRequest { id, ttl: 4 }).await.unwrap()
+    };
+    for first in (1..=count).step_by(500) {
+        join_all((first..first + 500).map(grant)).await;
+    }
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn revocations_delay_a_write_by_one_sync_at_most() {
+    // New segments and long interruptions of threads would hide the effect.
+    run_seeds(2, |_| {
+        let mut plan = Plan { segment_bytes: 4 << 20, ..Plan::quiet(3) };
+        plan.interruptions.time_max = ms(1) / 100;
+        with_cluster(plan, async |cluster| {
+            let client = &mut Client::at(cluster, roles(cluster).0.number);
+            grant_many(client, 10_000).await;
+            for host in cluster.hosts() {
+                host.drive.0.with(|it| (it.sync_time, it.sync_delay) = (ms(0), ms(3)));
+            }
+            sleep(ms(2800)).await;
+            let mut p95_of_writes = async || {
+                let (end, mut times) = (now() + ms(900), Vec::new());
+                while now() < end {
+                    let begin = now();
+                    write(client).await.unwrap();
+                    times.push(now() - begin);
+                    sleep(ms(3) + up_to(ms(6))).await;
+                }
+                times.sort_unstable();
+                times[times.len() * 95 / 100]
+            };
+            let (calm, storm) = (p95_of_writes().await, p95_of_writes().await);
+            // Without the wait for an idle log, a write takes up to two syncs longer.
+            assert!(storm < calm + ms(7) / 2, "{calm:?} before, {storm:?} in the storm");
+            let left: LeaseLeasesResponse = client.call("Lease/LeaseLeases", &()).await.unwrap();
+            assert_eq!(left.leases.len(), 0);
+        });
+    });
+}
+
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_storm_of_expired_leases_ends_soon_and_spares_a_renewed_one() {
@@ -55,16 +103,7 @@ fn a_storm_of_expired_leases_ends_soon_and_spares_a_renewed_one() {
     run_on_three(1, "", async |cluster, _| {
         let (leader, followers) = roles(cluster);
         let client = &mut Client::at(cluster, leader.number);
-        let connection = client.connect().await.unwrap();
-        for first in (1..=LEASES).step_by(500) {
-            let grant = async |id| {
-                connection
-                    .call::<()>("Lease/LeaseGrant", &LeaseGrantRequest { id, ttl: 4 })
-                    .await
-                    .unwrap()
-            };
-            join_all((first..first + 500).map(grant)).await;
-        }
+        grant_many(client, LEASES).await;
         sleep(ms(2500)).await;
         assert_eq!(renew(client, LEASES).await.unwrap(), 4);
         // At etcd's pace, the leases would need 10 s.

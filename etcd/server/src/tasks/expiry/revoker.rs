@@ -1,0 +1,85 @@
+//! Proposes revocations at a limited rate, between the writes of clients.
+//!
+//! Raft's thread blocks in each fsync. A steady flow of revocations would therefore delay a client's write three
+//! times: before the leader sends it, before a follower writes it, and before the leader reads the follower's answer.
+//! So the leader proposes revocations in groups, and prefers a moment at which no entry is in progress.
+
+use crate::member::{Applied, Member};
+use crate::messages::LeaseRevokeRequest;
+use crate::state::{Operation, Proposal};
+use bytes::BytesMut;
+use raftwire_consensus::ProposeError;
+use std::collections::VecDeque;
+use std::time::Duration;
+use tokio::sync::oneshot;
+use tokio::time::{MissedTickBehavior, interval};
+
+/// How many leases become due in each step.
+const STEP_LEASES: usize = 24;
+/// The time between two steps. The leader revokes up to 24 000 leases a second.
+const STEP_TIME: Duration = Duration::from_millis(1);
+/// The usual limit of a group. It is small, because a client's write may have to wait for the whole group.
+const GROUP_LEASES: usize = 2 * STEP_LEASES;
+/// For how many steps the leader waits for an idle log. Under load, or with far members, the log is never idle.
+const WAITING_STEPS_MAX: u32 = 8;
+/// How many revocations may be in progress. Reads wait for earlier entries, so the log must stay short.
+const OPEN_MAX: usize = 1536;
+
+#[derive(Default)]
+pub(super) struct Revoker {
+    /// The size and the answer of each group that may be in progress, oldest first.
+    open: VecDeque<(usize, oneshot::Receiver<Result<Applied, ProposeError>>)>,
+}
+
+impl Revoker {
+    /// Proposes to revoke the leases, unless this member no longer leads in `term`.
+    pub(super) async fn revoke(&mut self, member: &Member, term: u64, mut ids: &[i64]) {
+        let (mut steps, mut due, mut waited) = (interval(STEP_TIME), 0, 0);
+        steps.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        while !ids.is_empty() {
+            steps.tick().await;
+            (due, waited) = (ids.len().min(due + STEP_LEASES), waited + 1);
+            let count = if member.server.node.with_status(|it| it.applied >= it.last_index) {
+                // A slower disk is idle less often, and needs larger groups for the same rate.
+                due.min(GROUP_LEASES).max(due / 2)
+            } else if waited == WAITING_STEPS_MAX {
+                due
+            } else {
+                continue;
+            };
+            let (group, rest) = ids.split_at(count);
+            self.await_open(OPEN_MAX.saturating_sub(count)).await;
+            self.propose(member, term, group);
+            (ids, due, waited) = (rest, due - count, 0);
+        }
+    }
+
+    /// Waits until all revocations are applied or have failed.
+    pub(super) async fn finish(&mut self) {
+        self.await_open(0).await;
+    }
+
+    /// Waits until at most `count_max` revocations are in progress.
+    async fn await_open(&mut self, count_max: usize) {
+        while self.open.iter().map(|(count, _)| count).sum::<usize>() > count_max
+            && let Some((_, answer)) = self.open.pop_front()
+        {
+            // After a failure the store reports the leases again, or a later leader gives them new time.
+            let _ = answer.await;
+        }
+    }
+
+    fn propose(&mut self, member: &Member, term: u64, ids: &[i64]) {
+        // During the waits, a lease may have been revoked, and its id granted again.
+        let ids: Vec<_> = ids.iter().filter(|id| member.store().is_lease_reported(**id)).collect();
+        if ids.is_empty() {
+            return;
+        }
+        let root = &member.root();
+        let group = ids.into_iter().map(|&id| {
+            let revoke = Proposal::from(Operation::LeaseRevoke(LeaseRevokeRequest { id }));
+            move |request, out: &mut BytesMut| revoke.encode_entry(request, root.as_ref(), out)
+        });
+        self.open.push_back((group.len(), member.server.node.propose_group_as_leader(term, group)));
+    }
+}
