@@ -37,13 +37,15 @@ const SPEEDUP_MIN: u32 = 4;
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 /// The longest pause between two leadership transfers.
 const PAUSE_MAX: Duration = Duration::from_secs(3600);
+/// The shortest hang of the database that ends the pause.
+const LONG_HANG_MIN: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(member: &Member, others: &Others) {
     let (mut examiner, mut handovers) = (Examiner::default(), Handovers::default());
     loop {
         let waits = member.health.disk.waits();
         let mut condition = examiner.examine(member, waits);
-        let is_due = handovers.is_due(Instant::now());
+        let is_due = handovers.is_due(Instant::now()) || waits.database >= handovers.long_hang();
         let wants_successor = (is_due || condition.is_unready())
             && leadership::leads(member)
             && matches!(condition.sickness, Some(Sickness::SlowLog | Sickness::HungDatabase));
@@ -59,8 +61,12 @@ pub(super) async fn run(member: &Member, others: &Others) {
         publish(member, condition);
         if wants_successor && !healthier.is_empty() && leadership::leads(member) {
             member.world.observe(Incident::SteppedAside);
-            handovers.add(Instant::now());
+            let begin = Instant::now();
             leadership::hand_over_to(member, healthier).await;
+            // A leader that is not ready repeats a failed transfer. Attempts within the pause do not lengthen it.
+            if handovers.is_due(begin) || !leadership::leads(member) {
+                handovers.add(begin);
+            }
         }
         let is_slowing = member.health.disk.syncs().is_some_and(|it| it.is_slowing());
         let period = match condition.sickness {
@@ -178,6 +184,13 @@ impl Handovers {
         self.last.is_none_or(|(at, pause)| now - at >= pause)
     }
 
+    /// Returns how long a hang must last to end the pause, because the disk may never recover.
+    ///
+    /// The time grows with the pause. Otherwise the leadership would go round if all databases were very slow.
+    fn long_hang(&self) -> Duration {
+        self.last.map_or(LONG_HANG_MIN, |(_, pause)| LONG_HANG_MIN.max(pause / 4))
+    }
+
     fn add(&mut self, now: Instant) {
         let recent = self.last.filter(|(at, _)| now - *at < 2 * PAUSE_MAX);
         self.last = Some((now, recent.map_or(PAUSE_MIN, |(_, pause)| (2 * pause).min(PAUSE_MAX))));
@@ -187,6 +200,16 @@ impl Handovers {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_longer_pause_needs_a_longer_hang_to_end() {
+        let mut handovers = Handovers::default();
+        let seconds = [(); 11].map(|()| {
+            handovers.add(Instant::now());
+            handovers.long_hang().as_secs()
+        });
+        assert_eq!(seconds, [30, 30, 30, 30, 40, 80, 160, 320, 640, 900, 900]);
+    }
 
     #[test]
     fn the_pause_doubles_up_to_an_hour_and_ends_after_two_calm_hours() {

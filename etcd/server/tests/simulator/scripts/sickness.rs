@@ -195,6 +195,34 @@ fn a_stuck_leader_does_not_hand_over_to_stalled_members_again_and_again() {
 
 #[test]
 #[ignore = "it is slow without optimisation"]
+fn a_leader_whose_database_stays_hung_ends_its_pause_and_accepts_a_stalled_member() {
+    run_seeds(1, |_| {
+        with_cluster(Plan::quiet(3).with_flags(OFTEN), async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let client = &mut Client::at(cluster, leader.number);
+            // After four transfers, the pause is 80 s.
+            for pause in [0, 10_000, 20_000, 40_000] {
+                sleep(ms(pause)).await;
+                hang(leader, Area::State, GOAL);
+                write(client).await.unwrap();
+                within(GOAL, "for another leader", ELECTED.notified()).await;
+                sleep(ms(1500)).await;
+                move_leader(cluster, leader.number).await.unwrap();
+            }
+            hang(leader, Area::State, ms(35_000));
+            for _ in 0..4 {
+                assert_eq!(roles(cluster).0.number, leader.number);
+                followers.iter().for_each(|host| hang(host, Area::State, ms(1500)));
+                write(client).await.unwrap();
+                sleep(ms(8000)).await;
+            }
+            assert_ne!(roles(cluster).0.number, leader.number);
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
 fn a_member_whose_log_hangs_sends_its_clients_away_and_comes_back() {
     run_seeds(SEEDS, |case| {
         with_cluster(Plan::quiet(3), async |cluster| {
