@@ -33,7 +33,12 @@ pub(crate) fn log(host: u8, kind: &str, text: String) {
 
 /// Returns whether a member has logged a text, or has ended with it. Use it only to test the words of a message.
 pub(crate) fn has_told(host: u8, text: &str) -> bool {
-    LINES.with(|lines| lines.iter().any(|it| it.0 == host && it.1.contains(text)))
+    times_told(host, text) > 0
+}
+
+/// Returns how many log lines of a member contain a text.
+pub(crate) fn times_told(host: u8, text: &str) -> usize {
+    LINES.with(|lines| lines.iter().filter(|it| it.0 == host && it.1.contains(text)).count())
 }
 
 pub(crate) fn pass() {

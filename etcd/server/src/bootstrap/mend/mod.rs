@@ -20,7 +20,7 @@ use super::stored_log::Log;
 use crate::config::Config;
 use crate::member::Member;
 use crate::member::health::Sickness;
-use crate::peer::{CopyRequest, Peers};
+use crate::peer::{CopyRequest, Peers, Report};
 use fetch::Fetcher;
 use raftwire::MemberId;
 use raftwire_consensus::NodeError;
@@ -91,7 +91,7 @@ pub(super) async fn await_copy(config: &Config, assembly: &Assembly) -> Staged {
             let copy = fetch_while_running(config, assembly).await?;
             // The log or a peer may have failed during the transfer. Check both again before the member restarts.
             check_running_log(config)?;
-            await_peers(assembly).await.map(|()| copy)
+            await_majority(assembly).await.map(|()| copy)
         };
         let error = match Box::pin(attempt).await {
             Ok(copy) => return copy,
@@ -139,21 +139,28 @@ fn check_running_log(config: &Config) -> Result<(), NodeError> {
     loss.filter(|_| last == end).map_or(Ok(()), |loss| Err(loss.into()))
 }
 
-/// Repeats [`check_peers`] for a while, so that the member does not discard its copy after one slow answer.
-async fn await_peers(assembly: &Assembly) -> Result<(), MendError> {
+/// Repeats [`check_majority`] for a while, so that the member does not discard its copy after one slow answer.
+async fn await_majority(assembly: &Assembly) -> Result<(), MendError> {
     let healthy = timeout(COPY_AGE_MAX, async {
-        while check_peers(assembly).await.is_err() {
+        while check_majority(assembly).await.is_err() {
             sleep(PAUSE).await;
         }
     });
     healthy.await.or(Err(MendError::NoMajority))
 }
 
-async fn check_peers(assembly: &Assembly) -> Result<(), MendError> {
+/// Returns the reports of the other voters, if the healthy ones are a majority.
+async fn check_majority(assembly: &Assembly) -> Result<Vec<(MemberId, Report)>, MendError> {
     let (reports, quorum) = assembly.others.reports_of_voters().await;
     if reports.iter().filter(|(_, report)| report.may_be_well()).count() < quorum {
         return Err(MendError::NoMajority);
     }
+    Ok(reports)
+}
+
+/// Fails unless a majority is healthy, and one of its members gives copies.
+async fn check_peers(assembly: &Assembly) -> Result<(), MendError> {
+    let reports = check_majority(assembly).await?;
     if !reports.iter().any(|(_, report)| report.well().is_some_and(|it| it.gives_copies)) {
         return Err(MendError::NoCopy(
             "they run etcd or an older release, or have RAFTWIRE_MEND=false".into(),

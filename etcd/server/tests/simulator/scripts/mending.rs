@@ -11,6 +11,7 @@ use crate::machine::{ms, network};
 use crate::scenario::ending::stop_and_compare;
 use crate::scenario::operator::{await_health, await_service};
 use crate::scenario::outages::{crash_at, hang, swap};
+use crate::timeline::times_told;
 use raftwire_etcd::messages::MemberIdRequest;
 use raftwire_etcd::world::Incident;
 use raftwire_testkit::Disk;
@@ -134,6 +135,8 @@ fn a_member_takes_no_copy_that_the_majority_does_not_confirm() {
             flip(hosts[0]);
             restart_with_wrong_value(hosts[1]);
             await_words(1, "no majority has confirmed its hash").await;
+            let copies: usize = (2..=3).map(|host| times_told(host, "sending a copy")).sum();
+            assert!((1..=2).contains(&copies), "one start has fetched {copies} copies");
             assert!(file_has(hosts[0], "", WRONG) && !file_has(hosts[0], ".damaged", WRONG));
         });
     });
