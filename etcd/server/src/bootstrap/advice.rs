@@ -43,13 +43,14 @@ pub(super) fn with_advice(error: &NodeError, is_alone: Option<bool>) -> String {
         Some(ErrorKind::InvalidData) => match is_alone {
             Some(true) if is_in_log(error) => {
                 "This is the only member: keep the directory, and restore a backup into a new one \
-                (`etcdutl snapshot restore`). Without a backup, give that command the file \
+                (`etcdutl snapshot restore`). Without a recent backup, give that command the file \
                 member/snap/db and --skip-hash-check, with --name, --initial-cluster and \
                 --initial-advertise-peer-urls. The last writes may then be lost. See docs/damage.md"
             }
             Some(true) => {
                 "This is the only member: keep the directory, and restore a backup into a new one \
-                (`etcdutl snapshot restore`)"
+                (`etcdutl snapshot restore`). First read 'Going on after a loss' in docs/operating.md, \
+                because the directory may have newer writes that you can save"
             }
             Some(false) => {
                 "If the other members have a quorum, remove this member from the cluster, and add a new \

@@ -10,7 +10,7 @@ mod holder;
 use super::advice::with_advice;
 use super::data_dir::{Contents, DataDir, SHORT_COPY};
 use super::founders::{self, Founders};
-use super::start::{check_version, configure, raise_file_limit};
+use super::start::{StartError, check_version, configure, raise_file_limit};
 use super::{format_0, log, ports};
 use crate::config::{ClusterState, Config, ConfigError, Settings};
 use crate::member::Server;
@@ -147,7 +147,7 @@ fn check_files(config: &Config, dir: &mut DataDir) -> Result<Option<Contents>, S
         true => format!(
             "{error}. The other process may have written meanwhile, so check again after it has stopped"
         ),
-        false => with_advice(&error, dir.is_alone),
+        false => explain(&error, config, dir),
     })?;
     let disk: Arc<dyn Disk> = Arc::new(DryDisk::default());
     let opened = dir.prepare(&*disk, contents.as_ref()).and_then(|()| match dir.is_held {
@@ -155,7 +155,18 @@ fn check_files(config: &Config, dir: &mut DataDir) -> Result<Option<Contents>, S
         true => open_each_file(dir, &*disk),
         false => open_member(config, contents.as_ref(), &disk),
     });
-    opened.map(|()| contents).map_err(|error| with_advice(&error, dir.is_alone))
+    opened.map(|()| contents).map_err(|error| explain(&error, config, dir))
+}
+
+/// Adds the advice to an error, and says if a start would try to mend the damage.
+fn explain(error: &NodeError, config: &Config, dir: &DataDir) -> String {
+    let text = with_advice(error, dir.is_alone);
+    match StartError::of(error, &dir.database, dir.is_alone) {
+        StartError::Damaged { .. } if config.mends => {
+            format!("{text}. But first start the member, because it may mend itself")
+        }
+        _ => text,
+    }
 }
 
 /// Opens the database and the log, and applies the committed entries, as a start does.

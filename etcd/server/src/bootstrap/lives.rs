@@ -145,7 +145,7 @@ async fn cure(
             // The operator loses data by following the usual advice, so print that advice last.
             Box::pin(mend::run(config, copy)).await.map_err(|why| {
                 StartError::Node(format!(
-                    "this member cannot mend itself: {why}. Try to change that before you remove it or \
+                    "this member cannot mend itself: {why}. Try to change that before you replace the member or \
                     restore a backup. The damage: {text}"
                 ))
             })

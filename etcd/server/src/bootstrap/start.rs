@@ -61,7 +61,7 @@ pub(super) enum StartError {
 }
 
 impl StartError {
-    fn of(error: &NodeError, database: &Path, is_alone: Option<bool>) -> Self {
+    pub(super) fn of(error: &NodeError, database: &Path, is_alone: Option<bool>) -> Self {
         let text = with_advice(error, is_alone);
         match (error, cause(error)) {
             (_, Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded)) => {

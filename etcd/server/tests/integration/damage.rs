@@ -105,7 +105,8 @@ fn assert_contained(cluster: &Cluster) {
     assert_eq!(listed.alarms, []);
 
     cluster.kill(1);
-    assert!(check_dir(&cluster[1].data_dir(), &[]).1.contains("damaged"));
+    let (_, lines) = check_dir(&cluster[1].data_dir(), &[]);
+    assert!(lines.contains("damaged") && lines.contains("may mend itself"), "{lines}");
     cluster.start_member(1);
     cluster[1].wait_for_log("remove this member from the cluster");
 }

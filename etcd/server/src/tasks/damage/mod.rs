@@ -60,13 +60,12 @@ async fn found_by_checksum(member: &Member) -> String {
 fn advice(member: &Member) -> String {
     if member.status().voters == [member.id.0] {
         return "This is the only member: keep the directory, and restore a backup into a new one \
-            (`etcdutl snapshot restore`)"
+            (`etcdutl snapshot restore`). Without a backup, see docs/operating.md"
             .to_owned();
     }
     format!(
-        "Unless it mends itself, replace it: run `etcdctl member remove {}` and `etcdctl member add` at another member. Then \
-        start this one with an empty data directory, an empty --wal-dir if it has one, and \
-        --initial-cluster-state=existing",
+        "Unless it mends itself, replace it: stop it, run `etcdctl member remove {}` at another member, \
+        and go on with 'Replacing a member' in docs/operating.md",
         member.id
     )
 }
