@@ -72,12 +72,13 @@
 // 4. What the main lock protects: state.
 // 5. The parts of the state and of the store: compaction, deletions, hash, hub, index, lease, loans,
 //    unsaved.
-// 6. Plain data and helpers: check, error, key_range, lock, messages, raft_thread, revision, row, schema.
+// 6. Plain data and helpers: check, chunks, error, key_range, lock, messages, raft_thread, revision, row, schema.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
 mod check;
+mod chunks;
 mod clean_up;
 mod commit;
 mod compaction;

@@ -1,5 +1,6 @@
 //! Changes that are not in the file yet.
 
+use crate::chunks::Chunks;
 use crate::deletions::Deletions;
 use crate::index::hint;
 use crate::loans::Loan;
@@ -15,7 +16,7 @@ use std::sync::{Arc, Weak};
 #[derive(Debug, Default)]
 pub(crate) struct Unsaved {
     /// The changes of keys, in the order of their revisions.
-    changes: Vec<Change>,
+    changes: Chunks<Change>,
     /// The rows that the compaction removed.
     removed: Vec<RowKey>,
     /// The changes of other buckets. `None` deletes the key.
@@ -69,9 +70,8 @@ impl Unsaved {
 
     /// Returns the pair that was put at a revision.
     pub(crate) fn pair(&self, revision: Revision) -> Option<&Bytes> {
-        let found = self.changes.binary_search_by_key(&revision, Change::first);
-        match &self.changes[found.ok()?] {
-            Change::One(row) => Some(&row.pair),
+        match self.changes.after(move |change| change.first() < revision).next()? {
+            Change::One(row) => (row.revision == revision).then_some(&row.pair),
             Change::Many(_) => None,
         }
     }
@@ -91,8 +91,7 @@ impl Unsaved {
 
     /// Returns the rows from revision `main` on.
     pub(crate) fn since(&self, main: i64) -> impl Iterator<Item = Row> {
-        let first = self.changes.partition_point(|change| change.first().main < main);
-        self.changes[first..].iter().flat_map(Change::rows)
+        self.changes.after(move |change| change.first().main < main).flat_map(Change::rows)
     }
 
     /// Returns the revision of the last change of a key, or 0.
