@@ -8,8 +8,7 @@ use crate::peer::{Others, Report};
 use raftwire::MemberId;
 use revoker::Revoker;
 use std::time::Duration;
-use tokio::task::yield_now;
-use tokio::time::sleep;
+use tokio::time::{MissedTickBehavior, interval, sleep};
 
 /// The shortest pause between two checks for expired leases.
 const PERIOD: Duration = Duration::from_millis(100);
@@ -28,6 +27,10 @@ const BATCHES_MAX: u32 = 300;
 ///
 /// Batches are large, because the leader waits for two round trips between them.
 const STORM_BATCH: usize = 20_000;
+/// A batch of this size outlasts [`PERIOD`]. So the leader collects the next batch while it revokes this one.
+const LONG_BATCH: usize = 2500;
+/// The time between two steps of collecting a batch. Without pauses, a batch would take a processor for 10 ms.
+const TAKE_PERIOD: Duration = Duration::from_millis(1);
 /// How many leases of a batch are sorted together. Sorting can delay a lease by this many revocations, or 0.2 s.
 const SORTED_LEASES: usize = 5000;
 
@@ -65,27 +68,28 @@ pub(super) async fn run(member: &Member, others: &Others) {
 /// etcd commits its database after each revocation, and refuses writes if it falls far behind. So in a
 /// cluster with etcd members, the leader uses small batches and waits for those members.
 async fn revoke_expired(member: &Member, others: &Others, term: u64, revoker: &mut Revoker) {
-    let (mut count_max, mut awaited) = (ETCD_BATCH, Vec::new());
+    let (mut count_max, mut awaited, mut next) = (ETCD_BATCH, Vec::new(), Vec::new());
     for batch in 0..BATCHES_MAX {
         let pause = sleep(PERIOD);
-        let mut expired = take_expired(member, count_max).await;
-        if expired.len() > ETCD_BATCH {
-            // The store keeps leases in the order of their ids, so this order has fewer cache misses.
-            expired.chunks_mut(SORTED_LEASES).for_each(<[i64]>::sort_unstable);
-        }
+        let expired = if next.is_empty() { take_expired(member, count_max).await } else { next };
         // If this member was replaced before the leases expired, their clients may have renewed them elsewhere.
         if expired.is_empty() || confirm_term(member, term).await.is_err() {
             break;
         }
-        revoker.revoke(member, term, &expired).await;
+        let has_next = expired.len() >= LONG_BATCH && batch + 1 < BATCHES_MAX;
+        let take_next = take_expired(member, if has_next { count_max } else { 0 });
+        ((), next) = tokio::join!(revoker.revoke(member, term, &expired), take_next);
         if expired.len() < ETCD_BATCH {
             break;
         }
         if batch == 0 {
             awaited = possible_etcds(member, others).await;
-            count_max = if awaited.is_empty() { STORM_BATCH } else { ETCD_BATCH };
+            if awaited.is_empty() {
+                count_max = STORM_BATCH;
+                continue;
+            }
         } else if count_max == STORM_BATCH {
-            // After a long batch, the store would report the leases of open revocations again.
+            // After a long batch, the store may report the leases of open revocations again.
             revoker.finish().await;
         } else if batch % ETCD_LAG_BATCHES == 0 {
             // A member that hangs delays the leases only once.
@@ -99,14 +103,23 @@ async fn revoke_expired(member: &Member, others: &Others, term: u64, revoker: &m
 async fn take_expired(member: &Member, count_max: usize) -> Vec<i64> {
     // With a later time, the store could return a lease twice.
     let (now, mut expired) = (member.server.node.machine().now(), Vec::new());
-    loop {
+    let mut steps = interval(TAKE_PERIOD);
+    steps.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    while expired.len() < count_max {
+        if !expired.is_empty() {
+            steps.tick().await;
+        }
         let more = member.store().expired_leases(now, ETCD_BATCH);
         expired.extend(&more);
-        if more.len() < ETCD_BATCH || expired.len() >= count_max {
-            return expired;
+        if more.len() < ETCD_BATCH {
+            break;
         }
-        yield_now().await;
     }
+    if expired.len() > ETCD_BATCH {
+        // The store keeps leases in the order of their ids, so this order has fewer cache misses.
+        expired.chunks_mut(SORTED_LEASES).for_each(<[i64]>::sort_unstable);
+    }
+    expired
 }
 
 /// Returns the members that are connected, and may run etcd.
