@@ -7,7 +7,6 @@ mod dry_disk;
 mod dry_file;
 mod holder;
 
-use super::advice::with_advice;
 use super::data_dir::{Contents, DataDir, SHORT_COPY};
 use super::founders::{self, Founders};
 use super::start::{StartError, check_version, configure, raise_file_limit};
@@ -160,12 +159,11 @@ fn check_files(config: &Config, dir: &mut DataDir) -> Result<Option<Contents>, S
 
 /// Adds the advice to an error, and says if a start would try to mend the damage.
 fn explain(error: &NodeError, config: &Config, dir: &DataDir) -> String {
-    let text = with_advice(error, dir.is_alone);
     match StartError::of(error, &dir.database, dir.is_alone) {
-        StartError::Damaged { .. } if config.mends => {
+        StartError::Damaged { text, .. } if config.mends => {
             format!("{text}. But first start the member, because it may mend itself")
         }
-        _ => text,
+        other => other.to_string(),
     }
 }
 
