@@ -6,7 +6,7 @@ const CHUNK_ITEMS: usize = if cfg!(test) { 3 } else { 1024 };
 #[derive(Debug)]
 pub(crate) struct Chunks<T> {
     full: Vec<Vec<T>>,
-    /// The newest items. It is empty only if the whole list is.
+    /// The chunk with the newest items. This chunk is empty only if the whole list is empty.
     last: Vec<T>,
 }
 

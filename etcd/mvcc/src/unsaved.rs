@@ -28,7 +28,9 @@ pub(crate) struct Unsaved {
     bytes: usize,
 }
 
-/// A key's [`hint`], followed by the key. The order is that of the keys, but most comparisons read only the hint.
+/// The first 8 bytes of a key as a number, and the whole key.
+///
+/// These pairs sort like the keys, but most comparisons need only the number.
 type HintedKey = (u64, Bytes);
 
 /// One or more rows of the bucket `key`.

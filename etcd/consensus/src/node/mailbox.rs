@@ -29,7 +29,7 @@ use std::sync;
 pub(super) struct QueuedRequest<O> {
     pub(super) request: u64,
     pub(super) data: Bytes,
-    /// Only the last request of a group has an answer.
+    /// The channel for the result. If a caller proposes several requests together, only the last one has a channel.
     pub(super) answer: Option<Answer<Result<O, ProposeError>>>,
     /// When the client made the request, or 0 if times are not recorded.
     pub(super) proposed_ns: u64,
@@ -456,7 +456,7 @@ mod tests {
         let (mailbox, mut taken) = (mailbox(), Queues::default());
         let group = (0..3_u8).map(|byte| move |_, out: &mut BytesMut| out.extend([byte]));
         let mut answer = mailbox.propose_group(Line::Leading(7), group);
-        // An overloaded log must not take a request without an answer for an abandoned one.
+        // Overload the mailbox. It then drops requests whose client has left, but must keep requests without a result channel.
         let _waiting = mailbox.propose(Line::Normal, |_, _| ());
         mailbox.swap(&mut taken, 3);
         taken.drop_outdated(Some(7));

@@ -193,7 +193,7 @@ impl<S: StateMachine> Node<S> {
 
     /// Proposes short requests as [`propose_as_leader`](Self::propose_as_leader) does, in one turn if the log has room.
     ///
-    /// Returns the answer to the last request, which says nothing about the others.
+    /// Returns the result of the last request. Earlier requests may have failed even if the last one succeeds.
     /// The group counts as one open proposal, so the caller must limit the number of open requests.
     #[doc(hidden)]
     pub fn propose_group_as_leader(

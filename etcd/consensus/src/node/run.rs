@@ -114,7 +114,7 @@ struct NodeLoop<S: StateMachine> {
     queues: Queues<S>,
     is_stopping: bool,
     voters_changed: bool,
-    /// The commit index and the last index in the status.
+    /// The commit index and the log's last index, as the loop has last published them.
     published_ends: (u64, u64),
     /// The ticks since the cluster removed this member.
     removed_ticks: u32,

@@ -29,7 +29,9 @@ pub(crate) struct Client {
     pub(crate) watches: BTreeMap<i64, Box<Watch>>,
     /// The watches that are behind.
     pub(crate) behind: BTreeSet<i64>,
-    /// The groups of watches in `behind` that have not read the history in this round. The last group is next.
+    /// The groups of watch ids that wait for their turn to read the history.
+    ///
+    /// The stream serves the last group first, and refills the list from `behind` when the list is empty.
     pub(crate) round: Vec<Vec<i64>>,
     /// The id to try first for a watch whose client does not choose one.
     pub(crate) next_id: i64,

@@ -143,7 +143,8 @@ impl Client {
                     revision: 0,
                 })
             });
-            // Since the round began, a watch of a single key may have taken the id of a canceled range.
+            // The client may have canceled a range watch, and reused its id for a single-key watch.
+            // Skip the new watch, because a single-key watch cannot share a read with other watches.
             let readers: Vec<_> =
                 readers.filter(|it| ids.len() == 1 || it.key().is_none()).collect();
             if !readers.is_empty() {
@@ -154,8 +155,9 @@ impl Client {
 
     /// Divides the watches that are behind into groups that read the history together.
     ///
-    /// The index knows the revisions of a single key. Ranges need all changes, so they share them.
-    /// Ranges that are far behind have their own groups, so that the other ranges need not wait for them.
+    /// A single-key watch reads alone, because the index lists the revisions of its key.
+    /// Range watches must scan all changes, so they share one scan.
+    /// Range watches that are far behind get separate groups, so that they do not delay other range watches.
     fn plan_round(&self, current: i64) -> Vec<Vec<i64>> {
         let (mut groups, mut near, mut far) = (Vec::new(), Vec::new(), Vec::new());
         for &id in &self.behind {
@@ -319,7 +321,7 @@ mod tests {
         let store = empty_store();
         (0..9).for_each(|_| put(&store, "a", 0));
         let stream = store.watch_stream();
-        // At revision 10 005, these are a far range, a near range and a single key.
+        // At revision 10 005, only the first range watch is far behind. The third watch has a single key.
         let kinds = [("b", 2), ("b", 9), ("", 2)];
         (1..=3000).zip(kinds.iter().cycle()).for_each(|(id, kind)| watch(&stream, id, *kind));
         for _ in 0..2 {

@@ -27,11 +27,17 @@ const BATCHES_MAX: u32 = 300;
 ///
 /// Batches are large, because the leader waits for two round trips between them.
 const STORM_BATCH: usize = 20_000;
-/// A batch of this size outlasts [`PERIOD`]. So the leader collects the next batch while it revokes this one.
+/// The batch size from which the leader collects the next batch in parallel.
+///
+/// Revoking this many leases takes longer than [`PERIOD`].
 const LONG_BATCH: usize = 2500;
-/// The time between two steps of collecting a batch. Without pauses, a batch would take a processor for 10 ms.
+/// The pause between two reads of expired leases from the store.
+///
+/// Without pauses, collecting a large batch would use a CPU for 10 ms and delay clients.
 const TAKE_PERIOD: Duration = Duration::from_millis(1);
-/// How many leases of a batch are sorted together. Sorting can delay a lease by this many revocations, or 0.2 s.
+/// How many expired leases the leader sorts by id at once.
+///
+/// Sorting changes the order of revocations. This limit keeps the delay of a lease at about 0.2 s.
 const SORTED_LEASES: usize = 5000;
 
 pub(super) async fn run(member: &Member, others: &Others) {
@@ -89,7 +95,8 @@ async fn revoke_expired(member: &Member, others: &Others, term: u64, revoker: &m
                 continue;
             }
         } else if count_max == STORM_BATCH {
-            // After a long batch, the store may report the leases of open revocations again.
+            // Wait until this batch is applied. The store returns an expired lease again after 3 s,
+            // so the next batch could otherwise revoke the same lease twice.
             revoker.finish().await;
         } else if batch % ETCD_LAG_BATCHES == 0 {
             // A member that hangs delays the leases only once.
@@ -116,7 +123,7 @@ async fn take_expired(member: &Member, count_max: usize) -> Vec<i64> {
         }
     }
     if expired.len() > ETCD_BATCH {
-        // The store keeps leases in the order of their ids, so this order has fewer cache misses.
+        // The store keeps leases sorted by id. Revoking them in that order causes fewer cache misses.
         expired.chunks_mut(SORTED_LEASES).for_each(<[i64]>::sort_unstable);
     }
     expired

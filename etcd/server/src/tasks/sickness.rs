@@ -37,7 +37,7 @@ const SPEEDUP_MIN: u32 = 4;
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 /// The longest pause between two leadership transfers.
 const PAUSE_MAX: Duration = Duration::from_secs(3600);
-/// The shortest hang of the database that ends the pause.
+/// The minimum time that the database must hang before the leader skips its pause between transfers.
 const LONG_HANG_MIN: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(member: &Member, others: &Others) {
@@ -63,7 +63,7 @@ pub(super) async fn run(member: &Member, others: &Others) {
             member.world.observe(Incident::SteppedAside);
             let begin = Instant::now();
             leadership::hand_over_to(member, healthier).await;
-            // A leader that is not ready repeats a failed transfer. Attempts within the pause do not lengthen it.
+            // A leader that is not ready retries failed transfers often. A failed retry during the pause must not double the pause.
             if handovers.is_due(begin) || !leadership::leads(member) {
                 handovers.add(begin);
             }
@@ -184,9 +184,10 @@ impl Handovers {
         self.last.is_none_or(|(at, pause)| now - at >= pause)
     }
 
-    /// Returns how long a hang must last to end the pause, because the disk may never recover.
+    /// Returns how long the database must hang before the leader skips its pause between transfers.
     ///
-    /// The time grows with the pause. Otherwise the leadership would go round if all databases were very slow.
+    /// The leader must not wait for the whole pause, because its disk may never recover.
+    /// This limit grows with the pause. Otherwise members with very slow databases would change the leader every 30 s.
     fn long_hang(&self) -> Duration {
         self.last.map_or(LONG_HANG_MIN, |(_, pause)| LONG_HANG_MIN.max(pause / 4))
     }

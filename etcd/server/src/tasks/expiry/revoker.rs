@@ -14,20 +14,24 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{MissedTickBehavior, interval};
 
-/// How many leases become due in each step.
+/// How many more leases the leader may revoke after each [`STEP_TIME`].
 const STEP_LEASES: usize = 24;
 /// The time between two steps. The leader revokes up to 24 000 leases a second.
 const STEP_TIME: Duration = Duration::from_millis(1);
-/// The usual limit of a group. It is small, because a client's write may have to wait for the whole group.
+/// How many revocations the leader usually proposes at once.
+///
+/// The number is small, because a client's write may have to wait for all of them.
 const GROUP_LEASES: usize = 2 * STEP_LEASES;
-/// For how many steps the leader waits for an idle log. Under load, or with far members, the log is never idle.
+/// How many steps the leader waits for an idle log before it proposes anyway.
+///
+/// The log is never idle under load, or if the members are far apart.
 const WAITING_STEPS_MAX: u32 = 8;
 /// How many revocations may be in progress. Reads wait for earlier entries, so the log must stay short.
 const OPEN_MAX: usize = 1536;
 
 #[derive(Default)]
 pub(super) struct Revoker {
-    /// The size and the answer of each group that may be in progress, oldest first.
+    /// For each proposed group, the number of revocations and the result channel. The oldest group is first.
     open: VecDeque<(usize, oneshot::Receiver<Result<Applied, ProposeError>>)>,
 }
 
@@ -40,7 +44,7 @@ impl Revoker {
             steps.tick().await;
             (due, waited) = (ids.len().min(due + STEP_LEASES), waited + 1);
             let count = if member.server.node.with_status(|it| it.applied >= it.last_index) {
-                // A slower disk is idle less often, and needs larger groups for the same rate.
+                // With a slow disk, the log is rarely idle. The leader then proposes larger groups to keep its rate.
                 due.min(GROUP_LEASES).max(due / 2)
             } else if waited == WAITING_STEPS_MAX {
                 due
@@ -64,13 +68,13 @@ impl Revoker {
         while self.open.iter().map(|(count, _)| count).sum::<usize>() > count_max
             && let Some((_, answer)) = self.open.pop_front()
         {
-            // After a failure the store reports the leases again, or a later leader gives them new time.
+            // Ignore errors. The lease then still exists, and this leader or the next one revokes it later.
             let _ = answer.await;
         }
     }
 
     fn propose(&mut self, member: &Member, term: u64, ids: &[i64]) {
-        // During the waits, a lease may have been revoked, and its id granted again.
+        // Skip each lease that a client has revoked meanwhile, because a new lease may have the same id.
         let ids: Vec<_> = ids.iter().filter(|id| member.store().is_lease_reported(**id)).collect();
         if ids.is_empty() {
             return;

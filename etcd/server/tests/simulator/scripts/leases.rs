@@ -65,7 +65,7 @@ async fn grant_many(client: &mut Client, count: i64) {
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn revocations_delay_a_write_by_one_sync_at_most() {
-    // New segments and long interruptions of threads would hide the effect.
+    // Use large log segments and short thread pauses. Otherwise they would delay writes more than the revocations do.
     run_seeds(2, |_| {
         let mut plan = Plan { segment_bytes: 4 << 20, ..Plan::quiet(3) };
         plan.interruptions.time_max = ms(1) / 100;
@@ -88,7 +88,7 @@ fn revocations_delay_a_write_by_one_sync_at_most() {
                 times[times.len() * 95 / 100]
             };
             let (calm, storm) = (p95_of_writes().await, p95_of_writes().await);
-            // Without the wait for an idle log, a write takes up to two syncs longer.
+            // If the leader did not wait for an idle log, a write would take up to two syncs longer.
             assert!(storm < calm + ms(7) / 2, "{calm:?} before, {storm:?} in the storm");
             let left: LeaseLeasesResponse = client.call("Lease/LeaseLeases", &()).await.unwrap();
             assert_eq!(left.leases.len(), 0);

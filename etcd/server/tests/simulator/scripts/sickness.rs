@@ -200,7 +200,7 @@ fn a_leader_whose_database_stays_hung_ends_its_pause_and_accepts_a_stalled_membe
         with_cluster(Plan::quiet(3).with_flags(OFTEN), async |cluster| {
             let (leader, followers) = roles(cluster);
             let client = &mut Client::at(cluster, leader.number);
-            // After four transfers, the pause is 80 s.
+            // Cause four leadership transfers. The member must then wait 80 s before its next transfer.
             for pause in [0, 10_000, 20_000, 40_000] {
                 sleep(ms(pause)).await;
                 hang(leader, Area::State, GOAL);
