@@ -91,7 +91,7 @@ impl Store {
             drop(state);
             let size_before = database.size();
             let committed = match database.damage() {
-                // Nothing else limits a file that keeps its old versions.
+                // Compactions no longer free pages in this damaged file. Stop at the quota, before it fills the disk.
                 Some(damage) if keeps_rows && size_before > self.shared.loans.quota() => {
                     Err(damage.into())
                 }
@@ -103,7 +103,8 @@ impl Store {
             if !Arc::ptr_eq(&state.database, &database) {
                 return Ok(());
             }
-            // All members compact at the same time. Those with a damaged old version must not all lose their votes.
+            // Retry without the compaction's deletions, which may need the damaged page.
+            // All members compact at the same time, so stopping here could cost the cluster its quorum.
             if saved.is_err() && !keeps_rows && database.damage().is_some() {
                 state.compaction.keeps_rows = true;
                 continue;

@@ -62,7 +62,8 @@ impl Store {
                 None => hashing.advance(&self.shared)?,
             }
         };
-        // Two members that keep old versions would agree, and outvote a healthy one.
+        // Two damaged members that have skipped a compaction would have equal hashes.
+        // They could then outvote the healthy member.
         let keeps_rows = self.shared.read().compaction.keeps_rows;
         self.damage().filter(|_| keeps_rows).map_or(Ok(()), Err)?;
         let RowsHash { last, compacted, .. } = hashing.target;

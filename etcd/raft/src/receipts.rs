@@ -149,7 +149,8 @@ impl Raft {
     /// Returns whether all members allow early commits, and the voters can soon have the entries up to `index`.
     fn may_vouch(&self, index: u64) -> bool {
         let members = self.membership.members();
-        // Each voter that answers counts. If the proposer dies, reads may wait for any of them.
+        // Check every responsive voter, not only a quorum.
+        // If the proposer dies, reads may have to wait for any of these voters.
         let voters = members.iter().filter(|it| !it.is_learner && it.stance != Stance::Unknown);
         let first = voters.map(|it| it.matched).fold(self.log.committed, u64::min) + 1;
         let mut sizes =

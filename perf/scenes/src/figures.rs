@@ -57,7 +57,7 @@ impl Figures {
             }
             add(Measure::Failed, calls, calls["failed"].as_u64()?, &calls["error"]);
             add(Measure::Longest, calls, calls["longest_ms"].as_u64()?, none);
-            // These two wait for other calls.
+            // Watches and bursts wait for other calls, so their usual wait is not compared.
             if calls["kind"] != "watch" && calls["kind"] != "burst" {
                 add(Measure::Usual, calls, calls["usual_ms"].as_u64()?, none);
             }

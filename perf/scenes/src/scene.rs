@@ -21,7 +21,7 @@ pub(crate) struct Scene {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Links {
     pub(crate) round_trip: Duration,
-    /// So many members share the site of the leader, which is one of them.
+    /// The number of members at the leader's site, including the leader.
     pub(crate) near: usize,
     /// The bandwidth from each member to each other one.
     pub(crate) megabits: Option<u64>,
@@ -261,7 +261,7 @@ fn pick<T: Copy, const N: usize>(rng: &mut Rng, choices: [T; N]) -> T {
     choices[rng.usize(..N)]
 }
 
-/// Draws a quantity in one of so many cases. Otherwise returns 0.
+/// Draws a quantity with a probability of 1 in `cases`. Otherwise returns 0.
 fn sometimes(rng: &mut Rng, cases: u8, quantity: Quantity) -> u64 {
     if rng.u8(..cases) == 0 { quantity.draw(rng) } else { 0 }
 }

@@ -13,7 +13,9 @@ use crate::helper::Helper;
 use crate::scene::{Kind, Scene};
 use crate::{Options, Result, joined, lock, wanted};
 
-/// A finding holds in so many runs of each program. A figure that is a toss of a coin passes once in 256 scenes.
+/// How many runs of each program must show a difference before it is reported.
+///
+/// A figure that is bad in half of all runs of both programs causes a false report once in 256 scenes.
 const RUNS: usize = 4;
 const ATTEMPTS_MAX: usize = 3;
 const NAMESPACES: [&str; 6] =
@@ -75,7 +77,8 @@ impl Search<'_> {
             ours.push(both.1);
             let mut findings = worse(&ours, &etcd);
             findings.retain(|it| wanted::row(scene, it).is_none());
-            // etcd's own failure must not hide the member's. In a mixed cluster it may be the cause.
+            // Report a member that never recovers, even if etcd does not recover either.
+            // Mixed clusters are exempt, because their etcd members may be the cause.
             let is_stuck = ours.iter().all(Figures::has_unserved)
                 && etcd.iter().any(Figures::has_unserved)
                 && !scene.has(|it| matches!(it, Kind::Replace { .. }));

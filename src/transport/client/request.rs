@@ -200,7 +200,7 @@ pub(crate) fn check_stream_response(
         200 => Ok(()),
         404 => Err(ConnectionError::UnknownMember),
         410 if identity.is_cluster_of(&response.headers) => Err(ConnectionError::Removed),
-        // The version and the text show a member too, and a member checks the cluster first.
+        // The version header and this text also identify a member. A member checks the cluster id before it sends them.
         410 if response.headers.get(CLUSTER_ID).is_none() && text == b"removed member\n" => {
             Err(ConnectionError::Removed)
         }

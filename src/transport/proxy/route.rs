@@ -113,7 +113,8 @@ impl Route {
     ) -> io::Result<(BoxSocket, Way)> {
         let mut way = self.choose(dialer).await?;
         let mut opened = way.open(purpose).await.inspect_err(|_| way.failed());
-        // A proxy may forward probes and refuse tunnels. A refused direct dial does not wait, because it reveals a crash.
+        // A proxy may forward probes but refuse tunnels, so wait briefly for the direct probe.
+        // A failed direct dial returns at once, because the caller uses it to detect a crashed peer.
         if opened.is_err() && way.kind == Kind::Proxy {
             self.wait_briefly(|state| !state.direct.is_running).await;
             if way.is_outdated() {
@@ -163,7 +164,7 @@ impl Route {
     }
 }
 
-/// Whether the dial has reached the peer, or needs another setting.
+/// Returns whether the error is a failed TLS handshake or a missing TLS setting.
 fn is_tls_fault(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::Unsupported)
 }
@@ -211,7 +212,7 @@ impl Way {
     fn explain(&self, error: &io::Error) -> io::Error {
         let (route, state) = (&self.route, self.route.state.borrow());
         if self.kind == Kind::Proxy {
-            // The kind is never that of a refused connection. A proxy that is down says nothing about the peer.
+            // Never return `ConnectionRefused` here. The caller would take a stopped proxy for a crashed peer.
             let kind = if is_tls_fault(error) { error.kind() } else { ErrorKind::Other };
             return io::Error::new(kind, route.both_ways(state.direct.error(), Some(error)));
         }
@@ -245,7 +246,8 @@ impl Way {
             Err(error) => return Err(io::Error::other(error)),
         };
         let (status, (text, _)) = (head.status, client.text(&head, within).await);
-        // A member that is starting refuses the probe, but names its cluster. Founders must reach each other by then.
+        // A starting member refuses the probe, but sends its cluster id. Accept that answer,
+        // because the members of a new cluster must reach each other before they finish starting.
         if head.headers.get(CLUSTER_ID).is_some() || check_probe_response(status, &text).is_ok() {
             return Ok(());
         }

@@ -23,7 +23,9 @@ use tracing::warn;
 /// They must fit into the transport's queue. After an overflow, raft sends all of them again.
 pub(super) const WINDOW_BYTES: u64 = 32 << 20;
 
-/// etcd keeps the entries after a snapshot for this long. Its followers may be silent while they install one.
+/// How long the leader keeps entries for a follower that does not answer.
+///
+/// etcd waits as long. A follower that runs etcd may be silent while it installs a snapshot.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
@@ -31,7 +33,8 @@ pub(super) struct Backlogs {
     followers: Vec<Backlog>,
     /// The followers for which a job reads entries.
     reading: Vec<MemberId>,
-    /// The size of the state. It does not fall while a follower catches up, whose snapshot may be of the larger state.
+    /// The size of the state machine's data. The value does not decrease while a follower catches up,
+    /// because that follower's snapshot may date from when the data was larger.
     pub(super) state_bytes: u64,
 }
 

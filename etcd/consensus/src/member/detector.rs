@@ -96,14 +96,16 @@ struct Leader {
 }
 
 impl Detector {
-    /// A doubt lasts 11 slots. They cover an outage of one tick, and the time until the next heartbeat.
+    /// Creates a detector. It measures short waits in slots, which are fractions of a tick.
+    ///
+    /// The state `Doubting` lasts 11 slots. That covers an outage of one tick, plus the wait for the next heartbeat.
     ///
     /// With ticks of up to 100 ms it lasts 7 slots, so that a dead leader is replaced within 0.25 s.
     pub(super) fn new(config: &NodeConfig, options: &StartOptions) -> Self {
         Self {
             election_ticks: config.election_ticks,
             doubt_slots: if config.tick <= Duration::from_millis(100) { 7 } else { 11 },
-            // Without these two, one false suspicion could force the leader to step down.
+            // Without pre-vote and `check_quorum`, one false suspicion could force the leader to step down.
             watches_links: config.pre_vote && config.check_quorum,
             // Without pre-vote, only random timeouts keep two candidates apart.
             has_fixed_timeout: config.pre_vote && !options.has_random_timeouts,
@@ -173,7 +175,7 @@ impl Detector {
         if 2 * refusing >= voters(raft).count() {
             self.enter(raft, State::Trusting);
         } else if change != LinkChange::Opened && raft.leader() == Some(peer) {
-            // The refusal may be older than this change: a leader can die while its proxy is down.
+            // The leader's port may have refused a stream before this event. A leader can die while its proxy is down.
             let is_refused = was_refused || self.refusing.contains(&peer);
             self.enter(raft, State::Doubting { slots_left, is_refused });
         }
@@ -249,7 +251,7 @@ impl Detector {
             self.is_patient_until = now + MEMORY_ELECTIONS * election;
         }
         leader.heard_at = now;
-        // One bad link replaces no leader, and must not slow the next failover down.
+        // A suspicion that comes from one bad link causes no election. It must not delay the next failover.
         let ignores_links = now < self.ignores_links_until;
         if (term < own_term || ignores_links) && std::mem::take(&mut leader.seemed_gone) {
             self.ignores_links_until = now + MEMORY_ELECTIONS * election;

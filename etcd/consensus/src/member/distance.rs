@@ -44,7 +44,8 @@ pub(super) struct Distance {
     /// The last marked heartbeat that this follower has got.
     heard: Option<Heard>,
     has_named_setting: bool,
-    /// The last vouched entry that this member has noted for a forced start.
+    /// The last entry that this member has recorded on disk as one that a follower may commit early.
+    /// `--force-new-cluster` keeps the log up to this entry.
     noted: Position,
 }
 

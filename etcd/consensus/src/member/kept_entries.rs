@@ -18,8 +18,8 @@ const KEPT_BYTES_MIN: u64 = 2 << 20;
 
 /// The kept log may be this many times as large as the state. Beyond that, a snapshot is cheaper.
 ///
-/// If a link is faster than the writes, they are smaller than the snapshot by the end of its transfer. The rest is
-/// for the time in which the follower installs it.
+/// Assume that the link is faster than the clients' writes. The entries written during a snapshot's transfer are then
+/// smaller than the snapshot. The factor leaves as much again for the writes during its installation.
 const LOG_PER_STATE: u64 = 2;
 
 impl<S: StateMachine> Member<S> {

@@ -88,7 +88,9 @@ pub(super) fn restart<S: StateMachine>(
     Ok(InitialState { wal, stored, members, data })
 }
 
-/// Lets the log begin at the state, if it lacks the state's last entry. After a forced start no leader sends that entry.
+/// Restarts the log at the state machine's last entry, if the log lacks that entry.
+///
+/// A mended database can be ahead of the log. After `--force-new-cluster`, no leader sends the missing entries.
 ///
 /// The member does what it would do with a leader's snapshot of that state.
 pub(super) fn begin_at_state(

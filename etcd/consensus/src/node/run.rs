@@ -127,7 +127,9 @@ const REMOVED_TIME: Duration = Duration::from_millis(500);
 
 /// After a stall of this length, the peers may have closed their streams. They wait 5 s for a link heartbeat.
 const LONG_STALL: Duration = Duration::from_secs(3);
-/// The time that the transport then gets to notice that. A proposal on a closed stream would be lost.
+/// How long raft's thread pauses after a [`LONG_STALL`].
+///
+/// The transport needs this time to notice closed streams. A proposal sent on a closed stream would be lost.
 const RECONNECT_TIME: Duration = Duration::from_millis(50);
 
 impl<S: StateMachine> NodeLoop<S> {

@@ -131,7 +131,8 @@ impl Member {
 
     /// Waits until this member has all writes that were acknowledged before the call.
     ///
-    /// A read of etcd waits up to two timeouts for a hung log, and without a limit for a hung database. So does this one.
+    /// As in etcd, the wait lasts up to two request timeouts while the log hangs.
+    /// It has no limit while the database hangs.
     pub(crate) async fn read(&self) -> Result<(), Error> {
         let mut is_first = true;
         let read = loop {

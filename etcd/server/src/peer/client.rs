@@ -60,7 +60,9 @@ impl PeerClient {
         Self { dialer, proxies: world.proxies(), logged: Arc::default(), idle: Arc::default() }
     }
 
-    /// Returns the first response from one of the addresses of a member. A refusal that may be a stranger's comes last.
+    /// Tries the addresses of a member in turn, and returns the first response.
+    ///
+    /// An error response that may come from a proxy or a balancer is returned only if no address gives a better one.
     pub(crate) async fn ask_any(
         &self,
         urls: &[PeerUrl],
@@ -225,7 +227,9 @@ fn address_to_proxy<B>(request: &mut Request<B>, url: &PeerUrl, via: &Via) -> io
     Ok(())
 }
 
-/// Whether this is a refusal with neither the id of a cluster nor one of the texts that etcd sends without that id.
+/// Returns whether an error response may come from a server that is not a member.
+///
+/// A member is recognized by the header with the cluster id, or by one of etcd's two texts for status 404.
 fn may_be_from_stranger(response: &Response<Bytes>) -> bool {
     !response.status().is_success()
         && !response.headers().contains_key(CLUSTER_ID)

@@ -25,7 +25,9 @@ const ETCD_CONNECTIONS: usize = 64;
 const RAFTWIRE_CONNECTIONS: usize = 4;
 /// After this time a batch begins no further request, so that its clients get the first answers.
 const SINGLE_REQUESTS_TIME_MAX: Duration = Duration::from_millis(500);
-/// How long the leader's answer may wait for a read. A client counts the time to live from when it gets the answer.
+/// The maximum age of the leader's answer when this follower passes it to the client.
+///
+/// The client counts the time to live from receipt. After an older answer, it could rely on an expired lease.
 const ANSWER_AGE_MAX: Duration = Duration::from_millis(500);
 
 /// Renews leases at the leader, whether that is this member or another one.
@@ -75,12 +77,13 @@ impl Renewer {
         if !self.leader.member.server.node.is_far_from_leader() {
             return self.renew_plainly(leader, ids).await;
         }
-        // If the read waits for this member's disk or for a backlog, the leader confirms the renewals sooner.
+        // A far follower confirms the leader with a linearizable read, which may wait for the disk or for a backlog.
+        // If that read is late, a second request asks the leader to consult a quorum. The first result wins.
         let answered = Notify::new();
         let plainly = async {
             answered.notified().await;
             sleep(self.confirmed_for()).await;
-            // The task lets a request that loses the race finish, so that its connection stays open.
+            // Dropping a request closes its connection. A separate task finishes the request even if the read wins.
             let (this, leader, ids) = (self.clone(), self.leader.other_leader()?, ids.clone());
             let task = tokio::spawn(async move {
                 this.leader.while_leading(&leader, this.renew_plainly(&leader, ids)).await?

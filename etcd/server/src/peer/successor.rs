@@ -104,7 +104,7 @@ impl Others {
         let chosen = node.hand_over_with(move |followers| {
             let voters = followers.iter().filter_map(|it| {
                 let report = reports.get(&it.id).copied().unwrap_or(Report::Silent);
-                // Entries that were committed since the question may still be on their way.
+                // Use the commit index from before the health requests. Later entries may still be in transit.
                 let lag = status.commit.saturating_sub(it.matched);
                 Some(Voter { id: it.id, report, lag, connected_for: *voters.get(&it.id)? })
             });
@@ -121,7 +121,9 @@ impl Others {
         true
     }
 
-    /// Asks voters for their health. Once a good one has answered, a silent one hardly delays an urgent handover.
+    /// Asks voters for their health.
+    ///
+    /// After a `Fit` or `Unknown` voter has answered, an urgent handover waits a quarter of a tick for each further answer.
     async fn reports_of(&self, ids: Vec<MemberId>, is_urgent: bool) -> BTreeMap<MemberId, Report> {
         let mut asked: FuturesUnordered<_> = ids.into_iter().map(|id| self.report(id)).collect();
         let (mut reports, mut patience) = (BTreeMap::new(), Duration::MAX);

@@ -26,7 +26,7 @@ pub(super) struct Mark {
     pub(super) offset: u64,
     /// The running CRC before the record.
     pub(super) crc: u32,
-    /// How many bytes the log has got from its opening until the record.
+    /// The number of bytes appended before this record, since the log was opened.
     pub(super) log_bytes: u64,
 }
 

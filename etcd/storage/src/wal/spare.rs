@@ -99,7 +99,7 @@ impl Spares {
             background.is_ordered = false;
             match background.made.recv() {
                 Ok(Ok(spare)) => return Ok(spare),
-                // That attempt may be days old, and the disk may have room by now.
+                // The failed attempt to create the spare may be days old. Try again, because the disk may have room now.
                 Ok(Err(Failure::Make(_))) if was_ordered => {}
                 Ok(Err(Failure::Make(error) | Failure::Free(error))) => return Err(error),
                 Err(_) => {
@@ -197,7 +197,7 @@ impl Maker {
                 // A crash must not bring back the name of a segment that was shortened.
                 Ok(Work::Free(file)) => match self.disk.sync_dir(&self.dir) {
                     Ok(()) => removed.add(file),
-                    // A lack of files or room passes. The segment is only closed then.
+                    // A lack of file descriptors or disk space is temporary. Close the segment without shortening it.
                     Err(error) if is_shortage(&error) => {}
                     // The log fails when it takes the next spare.
                     Err(error) => drop(results.send(Err(Failure::Free(error)))),

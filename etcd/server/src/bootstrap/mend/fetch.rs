@@ -46,7 +46,9 @@ struct Hashes {
 }
 
 impl Fetcher<'_> {
-    /// Does what [`fetch`](Self::fetch) does, but waits for absent voters. Two damaged members that exit might never meet.
+    /// Repeats [`fetch`](Self::fetch) while it fails because a voter is absent.
+    ///
+    /// Two damaged members can mend only while both are running. If each exited instead, they might never overlap.
     pub(super) async fn fetch_when_present(&self, known: &Addresses) -> Result<Staged, MendError> {
         let mut has_warned = false;
         loop {

@@ -158,7 +158,8 @@ async fn await_majority(assembly: &Assembly) -> Result<(), MendError> {
 
 /// Returns the reports of the other voters, if they are a quorum without this member.
 ///
-/// A voter that is not well counts if it `stays`, and still applies entries. A damaged member does, and a hung one does not.
+/// A sick voter counts if `stays` returns true for it and it still applies entries.
+/// A damaged voter applies entries, but a hung voter does not.
 async fn check_majority(
     assembly: &Assembly,
     stays: impl Fn(MemberId) -> bool,

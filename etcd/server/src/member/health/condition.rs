@@ -20,7 +20,7 @@ use std::time::Duration;
 
 const HANG_TIME_MIN: Duration = Duration::from_secs(2);
 
-/// The health of a member. The default is a well one.
+/// The health of a member. The default value means healthy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Condition {
     pub(crate) sickness: Option<Sickness>,
