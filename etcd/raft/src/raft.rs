@@ -87,6 +87,8 @@ pub struct Raft {
     pub(crate) pending_conf_index: u64,
     /// The payload bytes of the entries that this leader has proposed and not applied.
     pub(crate) uncommitted_bytes: u64,
+    /// See [`limit_probes`](Self::limit_probes).
+    pub(crate) probe_bytes_max: usize,
     pub(crate) reads: Reads,
     pub(crate) snapshots: Snapshots,
 
@@ -153,6 +155,7 @@ impl Raft {
             transferee: NO_MEMBER,
             pending_conf_index: 0,
             uncommitted_bytes: 0,
+            probe_bytes_max: usize::MAX,
             reads: Reads::default(),
             snapshots: Snapshots::default(),
             messages: Vec::new(),

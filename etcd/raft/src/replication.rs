@@ -99,6 +99,14 @@ impl Raft {
         true
     }
 
+    /// Sends a probe without its entries if they are larger than `bytes`. They follow once the probe is answered.
+    ///
+    /// A leader repeats a probe at each heartbeat. Large copies would fill a slow link with 10 MB a second.
+    #[doc(hidden)]
+    pub const fn limit_probes(&mut self, bytes: usize) {
+        self.probe_bytes_max = bytes;
+    }
+
     pub(crate) fn broadcast_append(&mut self) {
         self.each_peer(Self::send_append);
     }
@@ -144,8 +152,11 @@ impl Raft {
         progress.sent_entries(entries.len() as u64, bytes, limits);
         progress.sent_commit = commit;
         let to = progress.id;
+        let size = |entry: &Entry| entry.encoded_len(self.config.dialect);
+        let is_large_probe = progress.state == ProgressState::Probe
+            && entries.clone().map(size).sum::<usize>() > self.probe_bytes_max;
         let list = match entries.len() {
-            0 => Vec::new(),
+            count if count == 0 || is_large_probe => Vec::new(),
             count => {
                 let mut list = Message::vec_pool().take(count);
                 list.extend(entries.cloned());
@@ -213,7 +224,7 @@ impl Raft {
         match progress.state {
             ProgressState::Probe => progress.become_replicate(),
             // It does not matter which snapshot the member has, if the log continues it.
-            ProgressState::Snapshot if progress.matched + 1 >= self.log.first_index() => {
+            ProgressState::Snapshot if progress.matched >= self.log.floor() => {
                 progress.become_replicate();
             }
             ProgressState::Snapshot => {}

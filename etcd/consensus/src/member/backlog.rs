@@ -12,7 +12,7 @@ use super::job::JobKind;
 use crate::config::CATCH_UP_ENTRIES;
 use crate::state_machine::StateMachine;
 use raftwire::MemberId;
-use raftwire::raftpb::{Entry, Message, MessageType};
+use raftwire::raftpb::Entry;
 use raftwire_raft::{Progress, ProgressState, Role};
 use std::io;
 use std::time::Duration;
@@ -22,6 +22,9 @@ use tracing::warn;
 ///
 /// They must fit into the transport's queue. After an overflow, raft sends all of them again.
 pub(super) const WINDOW_BYTES: u64 = 32 << 20;
+
+/// A probe keeps its entries up to this size, which saves a round trip after an election.
+pub(super) const PROBE_BYTES_MAX: usize = 8 << 10;
 
 /// How long the leader keeps entries for a follower that does not answer.
 ///
@@ -82,19 +85,6 @@ impl<S: StateMachine> Member<S> {
         }
         let earlier = if backlogs.followers.is_empty() { 0 } else { backlogs.state_bytes };
         backlogs.state_bytes = self.machine.state_bytes().max(earlier);
-    }
-
-    /// Removes the entries from a probe of a follower that has a backlog.
-    ///
-    /// Raft repeats the probe at each heartbeat while the follower installs a snapshot. That would be 10 MB a second.
-    pub(super) fn empty_probe(&self, message: &mut Message) {
-        let is_probed = |it: &Progress| it.id == message.to && it.state == ProgressState::Probe;
-        if message.message_type == MessageType::APP
-            && self.backlogs.followers.iter().any(|it| it.of == message.to)
-            && self.raft.members().iter().any(is_probed)
-        {
-            message.entries.clear();
-        }
     }
 
     pub(super) fn read_job(&mut self) -> Option<JobKind<S>> {

@@ -9,7 +9,7 @@
 //! Source: etcd `server/etcdserver/bootstrap.go`.
 
 use super::acks::Acks;
-use super::backlog::{Backlogs, WINDOW_BYTES};
+use super::backlog::{Backlogs, PROBE_BYTES_MAX, WINDOW_BYTES};
 use super::commit_notices::CommitNotices;
 use super::detector::Detector;
 use super::distance::Distance;
@@ -139,6 +139,7 @@ impl<S: StateMachine> Member<S> {
         // Until now the witness has shown an accepted loss. A forced start that fails must leave it so.
         wal.keep_witness()?;
         let mut raft = Raft::new(raft_config(&config), stored)?;
+        raft.limit_probes(PROBE_BYTES_MAX);
         if options.answers_each_request {
             raft.bind_proposals_to_terms();
         }

@@ -139,7 +139,6 @@ impl<S: StateMachine> Member<S> {
         }
         self.distance.complete(&mut message);
         if self.raft.role() == Role::Leader {
-            self.empty_probe(&mut message);
             self.notices.send_or_hold(message, send);
         } else {
             send(&message);

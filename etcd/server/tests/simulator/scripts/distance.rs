@@ -12,6 +12,7 @@ use crate::machine::scheduler::now;
 use crate::machine::{ms, network};
 use crate::plan::Plan;
 use crate::scenario::ending::start_alone;
+use crate::scenario::operator::await_service;
 use crate::scenario::outages::{cut, hang, split};
 use crate::scenario::with_cluster;
 use crate::timeline::times_told;
@@ -100,6 +101,36 @@ fn a_snapshot_over_a_link_of_20_mbit_causes_no_election() {
             assert!(now() - begin > ms(8000), "20 MiB cannot cross the link so fast");
             assert_eq!(status(cluster, leader).await.raft_term, term);
         });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn repeated_probes_do_not_fill_the_slow_link_to_a_follower() {
+    run_seeds(2, |_| {
+        // The small window limits each connection to less than 1 MB/s.
+        let (latency, window_bytes, value_bytes_max) = (ms(20), 16 << 10, 1 << 19);
+        with_cluster(
+            Plan { latency, window_bytes, value_bytes_max, ..Plan::quiet(3) },
+            async |cluster| {
+                let (leader, followers) = roles(cluster);
+                let [near, far] =
+                    &mut [leader, followers[0]].map(|it| Client::at(cluster, it.number));
+                let held = followers[0].take_down();
+                let value: Vec<_> = (0..value_bytes_max).map(|_| fastrand::u8(..)).collect();
+                must_succeed(near, "KV/Put", plain_put("large", value)).await;
+                drop(held);
+                within(ms(4000), "to catch up", await_service(cluster, followers[0])).await;
+                for _ in 0..10 {
+                    within(
+                        ms(500),
+                        "to write",
+                        must_succeed(far, "KV/Put", plain_put("small", "")),
+                    )
+                    .await;
+                }
+            },
+        );
     });
 }
 
@@ -374,6 +405,33 @@ fn a_far_follower_renews_while_its_log_hangs() {
     });
 }
 
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_far_follower_passes_on_no_renewal_of_a_lease_that_has_expired_since() {
+    run_seeds(4, |_| {
+        with_cluster(Plan { latency: ms(20), ..Plan::quiet(3) }, async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let near = &mut Client::at(cluster, leader.number);
+            let mut far = Client { patience: ms(8000), ..Client::at(cluster, followers[0].number) };
+            sleep(ms(2000)).await;
+            grant(near, 1, 2).await;
+            // This opens the connections.
+            renew(&mut far, 1).await.unwrap();
+            hang(followers[0], Area::Log, ms(3600));
+            put(near, "leased", 1).await.unwrap();
+            // The leader answers at once, but the follower's read waits for the disk. The cut holds up the second request.
+            let renewal = spawn_local(async move { renew(&mut far, 1).await });
+            sleep(ms(100)).await;
+            cut(&[followers[0].number], &[leader.number], async {
+                sleep(ms(3200)).await;
+                assert!(!exists(near, "leased").await && !renewal.is_finished());
+            })
+            .await;
+            assert_eq!(renewal.await.unwrap().unwrap(), 0);
+        });
+    });
+}
+
 /// Returns the term and the index by which an operator chooses among the survivors.
 async fn kept_end(cluster: &'static Cluster, host: &Host) -> Vec<u64> {
     let errors = status(cluster, host).await.errors;
@@ -384,13 +442,13 @@ async fn kept_end(cluster: &'static Cluster, host: &Host) -> Vec<u64> {
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn the_chosen_survivor_has_a_write_that_a_lost_site_has_answered() {
-    run_seeds(2, |case| {
+    run_seeds(3, |case| {
         with_cluster(Plan { checks_quorum: true, ..plan(5) }, async |cluster| {
             let (leader, followers) = roles(cluster);
             let (neighbour, site) = (followers[0], &followers[1..]);
             let mut client = Client::at(cluster, site[0].number);
             sleep(ms(2000)).await;
-            let is_deaf = case.seed % 2 == 1;
+            let is_deaf = case.seed % 3 > 0;
             network::with(|it| {
                 it.cuts.extend(is_deaf.then_some((leader.number, neighbour.number)))
             });
@@ -407,6 +465,13 @@ fn the_chosen_survivor_has_a_write_that_a_lost_site_has_answered() {
                 if is_deaf {
                     assert!(kept_end(cluster, leader).await > kept_end(cluster, neighbour).await);
                     (chosen, other) = (leader, neighbour);
+                }
+                // A survivor that has restarted answers no call, so it must log the same numbers.
+                if case.seed % 3 == 2 {
+                    let end = kept_end(cluster, leader).await;
+                    leader.lose_power();
+                    let words = format!("a forced start keeps term {} index {}", end[0], end[1]);
+                    await_words(leader.number, &words).await;
                 }
                 let _stopped = other.take_down();
                 chosen.kill();
