@@ -15,6 +15,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} hangs ({{ $labels.cause }})."
       - alert: RaftwireDiskIsFull
+        # Scrape --listen-metrics-urls. A full member closes its other ports.
         # The member may start again and again while room is short.
         expr: max_over_time(raftwire_member_sick{cause="full_disk"}[2m]) == 1
         labels: { severity: critical }

@@ -37,6 +37,13 @@ pub(super) struct QueuedRequest<O> {
     line: Line,
 }
 
+impl<O> QueuedRequest<O> {
+    /// Returns whether the caller has given up.
+    fn is_abandoned(&self) -> bool {
+        self.answer.as_ref().is_some_and(Answer::is_closed)
+    }
+}
+
 /// Where a proposal waits for the loop.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Line {
@@ -354,13 +361,20 @@ impl<S: StateMachine> Mailbox<S> {
         {
             queues.proposed_bytes -= counted_bytes(&proposal.data);
             // An overloaded log has no time for a client that has given up.
-            if !(is_overloaded && proposal.answer.as_ref().is_some_and(Answer::is_closed)) {
+            if !(is_overloaded && proposal.is_abandoned()) {
                 taken.proposals.push(proposal);
                 room -= 1;
             }
         }
         self.received_bytes.store(0, Ordering::Relaxed);
         queues.readers.drain(..).for_each(Waker::wake);
+    }
+
+    /// Drops the waiting proposals whose callers have given up. After a stall they would delay all others.
+    pub(super) fn drop_abandoned(&self) {
+        let mut queues = self.queues();
+        queues.held.retain(|it| !it.is_abandoned());
+        queues.proposed_bytes = queues.held.iter().map(|it| counted_bytes(&it.data)).sum();
     }
 
     pub(super) fn next_id(&self) -> u64 {

@@ -163,6 +163,7 @@ impl<S: StateMachine> NodeLoop<S> {
                 let since_tick = self.mailbox.last_tick().elapsed();
                 if since_tick.saturating_sub(self.config.tick) > LONG_STALL {
                     tokio::time::sleep(RECONNECT_TIME).await;
+                    self.mailbox.drop_abandoned();
                 }
                 self.tick()?;
             }

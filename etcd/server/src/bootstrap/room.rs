@@ -33,6 +33,9 @@ pub(super) struct Room {
 
 impl Room {
     /// Answers probes until the disk has enough free space for a restart.
+    ///
+    /// A member without a port for metrics cannot show that it waits. It gives up after [`PAUSE_MAX`], so that its
+    /// service manager reports the failure, as it does for etcd.
     pub(super) async fn wait(&mut self, config: &Config) -> io::Result<()> {
         // The followers replace their leader at once if its port refuses connections.
         let ports = Ports::open_stopped(config, false).map_err(io::Error::other)?;
@@ -42,11 +45,18 @@ impl Room {
         sleep(pause).await;
         let (wal, snap) = (wal_dir(config), snap_dir(config));
         let begin = Instant::now();
-        // A small disk may never have room for another segment, and the member may not need one for long.
-        let for_log = || if begin.elapsed() + pause < PAUSE_MAX { SEGMENT_BYTES } else { 0 };
-        while config.world.free_bytes(&wal)? < for_log() + COMMIT_BYTES
-            || config.world.free_bytes(&snap)? < COMMIT_BYTES
-        {
+        loop {
+            let is_late = begin.elapsed() + pause >= PAUSE_MAX;
+            if is_late && config.ports.listen_metrics_urls.is_empty() {
+                return Err(io::Error::other("a longer wait needs --listen-metrics-urls"));
+            }
+            // A small disk may never have room for another segment, and the member may not need one for long.
+            let for_log = if is_late { 0 } else { SEGMENT_BYTES };
+            if config.world.free_bytes(&wal)? >= for_log + COMMIT_BYTES
+                && config.world.free_bytes(&snap)? >= COMMIT_BYTES
+            {
+                break;
+            }
             sleep(PERIOD).await;
         }
         self.last = Some((Instant::now(), pause));

@@ -4,7 +4,6 @@
 //! |---|---|---|
 //! | `SlowLog` | any without a stall that syncs [several times](SPEEDUP_MIN) as fast | yes |
 //! | `Hang` | `Fit` | yes |
-//! | `LongHang` | `Unknown` | yes |
 //! | `DeadDisk` | `Weak` | yes |
 //! | `Damage` | `Silent` | no |
 //! | `Stop` | `Sick`, if there is no other | no |
@@ -30,7 +29,6 @@ const SPEEDUP_MIN: u32 = 4;
 pub(crate) enum Reason {
     SlowLog(Duration),
     Hang,
-    LongHang,
     DeadDisk,
     Damage,
     Stop,
@@ -65,7 +63,6 @@ fn choose(reason: Reason, voters: impl Iterator<Item = Voter>) -> Option<MemberI
         Reason::Damage => grade(report) <= Grade::Silent,
         _ if lag > 0 => false,
         Reason::DeadDisk => grade(report) <= Grade::Weak,
-        Reason::LongHang => grade(report) <= Grade::Unknown,
         Reason::Hang => grade(report) == Grade::Fit,
         Reason::SlowLog(own) => {
             let sync_us = report.well().filter(|it| !it.has_stalled).and_then(|it| it.sync_us);
@@ -168,10 +165,10 @@ mod tests {
         let accepted = |lag| {
             let count =
                 |reason| reports().iter().filter_map(|it| chosen(reason, &[(*it, lag)])).count();
-            [a_little_slow, slow, Hang, LongHang, DeadDisk, Damage, Stop].map(count)
+            [a_little_slow, slow, Hang, DeadDisk, Damage, Stop].map(count)
         };
-        assert_eq!(accepted(0), [0, 1, 1, 2, 3, 4, 5]);
-        assert_eq!(accepted(1), [0, 0, 0, 0, 0, 4, 5]);
+        assert_eq!(accepted(0), [0, 1, 1, 3, 4, 5]);
+        assert_eq!(accepted(1), [0, 0, 0, 0, 4, 5]);
     }
 
     #[test]

@@ -38,7 +38,6 @@ pub(super) async fn run(member: &Member, others: &Others) {
         }
         let reason = match condition.sickness {
             Some(Sickness::HungDatabase) if waits.database >= DEAD_TIME => Some(Reason::DeadDisk),
-            Some(Sickness::HungDatabase) if condition.needs_restart => Some(Reason::LongHang),
             _ if !handovers.is_due(now) => None,
             Some(Sickness::HungDatabase) => Some(Reason::Hang),
             Some(Sickness::SlowLog) => syncs.slow_estimate().map(Reason::SlowLog),

@@ -404,6 +404,24 @@ fn a_member_without_a_leader_serves_what_needs_none() {
     });
 }
 
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_write_that_has_timed_out_during_a_stall_is_not_proposed_after_it() {
+    run_seeds(2, |case| {
+        with_cluster(Plan::quiet(3), async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let host = if case.seed % 2 == 0 { leader } else { followers[0] };
+            let client = &mut Client { patience: ms(9000), ..Client::at(cluster, host.number) };
+            hang(host, Area::Log, ms(9000));
+            // The member notices the stall only when it writes.
+            let _ = write(&mut Client { patience: ms(500), ..client.clone() }).await;
+            put(client, "timed out", 0).await.unwrap_err();
+            put(client, "waiting", 0).await.unwrap();
+            assert!(!exists(client, "timed out").await);
+        });
+    });
+}
+
 /// Fills an area of the disk, and writes at `writer` until the member waits for room.
 async fn fill(cluster: &'static Cluster, host: &Host, area: Area, writer: &Host) {
     host.drive.0.with(|it| it.full = Some(area));
@@ -471,6 +489,32 @@ fn a_forced_member_keeps_its_new_peers_after_a_full_disk_and_stops_on_a_signal()
                 assert!(hosts[0].stop(ms(100)).await);
             },
         );
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn without_a_port_for_metrics_a_member_exits_if_its_disk_stays_full() {
+    run_seeds(2, |case| {
+        with_cluster(Plan::quiet(3), async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let (host, client) = (followers[0], &mut Client::at(cluster, leader.number));
+            let _no_restart = host.hold();
+            host.drive.0.with(|it| it.full = Some(Area::Log));
+            until(ms(20_000), "for a full disk", async || {
+                put(client, &format!("{:9000}", cluster.unique()), 0).await.unwrap();
+                http::exchange(host.number, "GET", "/version").await.is_err()
+            })
+            .await;
+            sleep(ms(12_000)).await;
+            if case.seed % 2 == 0 {
+                host.drive.0.with(|it| it.full = None);
+                within(GOAL, "to come back", await_service(cluster, host)).await;
+            } else {
+                until(ms(8000), "to exit", async || host.process().is_none()).await;
+                await_words(host.number, "needs --listen-metrics-urls").await;
+            }
+        });
     });
 }
 
