@@ -67,7 +67,7 @@ pub(crate) fn cause(run: &Run<'_>, event: Event) -> Result {
         Kind::Join { is_learner } => {
             let request = json!({"peerURLs": [member.peer_url()], "isLearner": is_learner});
             patiently(2 * SET_UP_TIME_MAX, || {
-                match run.members[0].call("cluster/member/add", &request) {
+                match run.any_serving()?.0.call("cluster/member/add", &request) {
                     // A call that has timed out may have taken effect.
                     Err(error) if error.to_string().contains("already exist") => Ok(()),
                     added => added.map(drop),

@@ -17,6 +17,13 @@ pub(crate) struct Key {
     pub(crate) call: String,
 }
 
+impl Key {
+    /// Returns the client's member, if it knows only one.
+    pub(crate) fn member(&self) -> Option<usize> {
+        self.client.strip_prefix('m')?.parse().ok()
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Measure {
     Unfounded,
@@ -65,8 +72,8 @@ impl Figures {
         Some(figures)
     }
 
-    pub(crate) fn has_unserved(&self) -> bool {
-        self.0.iter().any(|(key, (figure, _))| key.measure == Measure::Unserved && *figure > 0)
+    pub(crate) fn has(&self, measure: Measure) -> bool {
+        self.0.iter().any(|(key, (figure, _))| key.measure == measure && *figure > 0)
     }
 }
 
@@ -80,9 +87,13 @@ pub(crate) struct Difference {
 }
 
 /// Returns the figures in which each of `runs` is clearly worse than each of `others`.
+///
+/// An exit counts even if only one of `runs` has it, because a rare crash is a fault too.
 pub(crate) fn worse(runs: &[Figures], others: &[Figures]) -> Vec<Difference> {
     let compare = |key: &Key| {
-        let (worse, note) = runs.iter().filter_map(|it| it.0.get(key)).min()?.clone();
+        let own = runs.iter().filter_map(|it| it.0.get(key));
+        let (worse, note) =
+            if key.measure == Measure::Exits { own.max() } else { own.min() }?.clone();
         let better = others.iter().filter_map(|it| it.0.get(key)).max()?.0;
         (worse > key.measure.tolerated(better)).then(|| Difference {
             key: key.clone(),
@@ -156,6 +167,15 @@ pub(crate) mod tests {
         assert_eq!(worse(&[failing("m1", "lease", 1)], &fine).len(), 2);
         let unfounded = Figures::parse(&json!({"exits": [], "unfounded": "no leader"})).unwrap();
         assert_eq!(worse(&[unfounded], &fine).len(), 1);
+    }
+
+    #[test]
+    fn an_exit_in_one_run_is_worse() {
+        let run = |exits: &[&str]| {
+            Figures::parse(&json!({"calls": [], "exits": exits, "recovery_ms": 0})).unwrap()
+        };
+        assert_eq!(worse(&[run(&["m0"]), run(&[])], &[run(&[]), run(&[])]).len(), 1);
+        assert!(worse(&[run(&["m0"]), run(&[])], &[run(&[]), run(&["m1"])]).is_empty());
     }
 
     #[test]

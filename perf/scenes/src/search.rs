@@ -2,21 +2,23 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::Mutex;
+use std::sync::{Mutex, RwLock};
 use std::{env, fs, thread};
 
 use raftwire_testkit::process;
 use serde_json::{Value, json};
 
-use crate::figures::{Figures, worse};
+use crate::figures::{Figures, Key, Measure, worse};
 use crate::helper::Helper;
 use crate::scene::{Kind, Scene};
 use crate::{Options, Result, joined, lock, wanted};
 
 /// How many runs of each program must show a difference before it is reported.
 ///
-/// A figure that is bad in half of all runs of both programs causes a false report once in 256 scenes.
-const RUNS: usize = 4;
+/// A figure that is bad in half of all runs of both programs causes a false report once in 4,096 scenes.
+const RUNS: usize = 6;
+/// So many runs of a scene share the machine with other scenes. Later ones have it alone.
+const SHARED_RUNS: usize = 2;
 const ATTEMPTS_MAX: usize = 3;
 const NAMESPACES: [&str; 6] =
     ["--map-root-user", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"];
@@ -34,12 +36,19 @@ struct Search<'a> {
     scratch: &'a Path,
     /// Only one heavy scene runs at a time.
     heavy: Mutex<()>,
+    /// A run that has the machine alone holds this lock for writing.
+    machine: RwLock<()>,
 }
 
 /// Returns whether all scenes have run, and none has a finding.
 pub(crate) fn search(options: &Options) -> bool {
     let scratch = process::folder_in(env::temp_dir());
-    let search = Search { options, scratch: scratch.path(), heavy: Mutex::default() };
+    let search = Search {
+        options,
+        scratch: scratch.path(),
+        heavy: Mutex::default(),
+        machine: RwLock::default(),
+    };
     let (seeds, verdicts) = (Mutex::new(options.seeds()), Mutex::new(Vec::new()));
     let next = || lock(&seeds).next().map(Scene::draw);
     let work = || {
@@ -63,6 +72,19 @@ pub(crate) fn search(options: &Options) -> bool {
     worse + errors == 0
 }
 
+/// Returns whether the client of a figure has met the same events with both programs.
+///
+/// If etcd exits at the first event, the clients that have a choice leave that member, and escape its second event.
+fn is_comparable(scene: &Scene, key: &Key, etcd: &[Figures]) -> bool {
+    let hits_twice = matches!(scene.events[..], [first, second] if first.member == second.member);
+    let is_of_calls =
+        matches!(key.measure, Measure::Failed | Measure::Longest | Measure::LostLeases);
+    !(hits_twice
+        && is_of_calls
+        && key.member().is_none()
+        && etcd.iter().all(|it| it.has(Measure::Exits)))
+}
+
 impl Search<'_> {
     /// Returns the verdict on a scene, and the lines that explain it.
     fn judge(&self, scene: &Scene) -> Result<(Verdict, Vec<String>)> {
@@ -72,17 +94,20 @@ impl Search<'_> {
         }
         let (mut etcd, mut ours, mut lines) = (Vec::new(), Vec::new(), Vec::new());
         for round in 1..=RUNS {
-            let both = self.run_undisturbed(scene, &logs.join(round.to_string()))?;
+            let both =
+                self.run_undisturbed(scene, &logs.join(round.to_string()), round > SHARED_RUNS)?;
             etcd.push(both.0);
             ours.push(both.1);
             let mut findings = worse(&ours, &etcd);
-            findings.retain(|it| wanted::row(scene, it).is_none());
+            findings.retain(|it| {
+                is_comparable(scene, &it.key, &etcd) && wanted::row(scene, it, &etcd).is_none()
+            });
             // Report a member that never recovers, even if etcd does not recover either.
             // Mixed clusters are exempt, because their etcd members may be the cause.
-            let is_stuck = ours.iter().all(Figures::has_unserved)
-                && etcd.iter().any(Figures::has_unserved)
+            let is_stuck = ours.iter().all(|it| it.has(Measure::Unserved))
+                && etcd.iter().any(|it| it.has(Measure::Unserved))
                 && !scene.has(|it| matches!(it, Kind::Replace { .. }));
-            if is_stuck && round == 1 {
+            if is_stuck && round <= SHARED_RUNS {
                 continue;
             }
             if is_stuck {
@@ -98,7 +123,7 @@ impl Search<'_> {
             lines = vec![format!("worse in only {round} of {} runs: {first}", round + 1)];
         }
         let rows: BTreeSet<_> =
-            worse(&ours, &etcd).iter().filter_map(|it| wanted::row(scene, it)).collect();
+            worse(&ours, &etcd).iter().filter_map(|it| wanted::row(scene, it, &etcd)).collect();
         lines.extend(rows.iter().map(|row| format!("wanted: {row}")));
         let gains = worse(&etcd, &ours);
         lines.extend(gains.first().map(|it| format!("etcd is worse: {it}")));
@@ -106,8 +131,17 @@ impl Search<'_> {
     }
 
     /// Returns the figures of etcd, and those of the member.
-    fn run_undisturbed(&self, scene: &Scene, logs: &Path) -> Result<(Figures, Figures)> {
-        for _ in 0..ATTEMPTS_MAX {
+    fn run_undisturbed(
+        &self,
+        scene: &Scene,
+        logs: &Path,
+        must_be_alone: bool,
+    ) -> Result<(Figures, Figures)> {
+        for attempt in 1..=ATTEMPTS_MAX {
+            let is_alone = must_be_alone || attempt == ATTEMPTS_MAX;
+            let _heavy = scene.is_heavy().then(|| lock(&self.heavy));
+            let _alone = is_alone.then(|| self.machine.write());
+            let _shared = (!is_alone).then(|| self.machine.read());
             // The test kit gives each thread that starts a process 10 minutes.
             match thread::scope(|scope| joined(scope.spawn(|| self.run_both(scene, logs))))? {
                 Some(both) => return Ok(both),
@@ -115,12 +149,11 @@ impl Search<'_> {
             }
             eprintln!("seed {}: discarded a run, because the machine was too busy", scene.seed);
         }
-        Err("the machine is too busy; use fewer --jobs".into())
+        Err("the machine is too busy; stop its other work".into())
     }
 
     /// Returns `None` if a run lacked processor time.
     fn run_both(&self, scene: &Scene, logs: &Path) -> Result<Option<(Figures, Figures)>> {
-        let _alone = scene.is_heavy().then(|| lock(&self.heavy));
         let data = tempfile::tempdir_in(self.scratch)?;
         let start =
             |name, program| self.start(scene, program, &data.path().join(name), &logs.join(name));

@@ -1,9 +1,10 @@
 //! The differences from etcd that raftwire wants. `docs/scenes.md` has their reasons.
 
-use crate::figures::{Difference, Key, Measure};
-use crate::scene::{Cut, Event, Files, Kind, Scene};
+use crate::figures::{Difference, Figures, Key, Measure};
+use crate::scene::{Event, Files, Kind, Scene};
 
-type Covers = fn(&Scene, &Difference) -> bool;
+/// Gets a scene, a difference in it, and the runs of etcd.
+type Covers = fn(&Scene, &Difference, &[Figures]) -> bool;
 
 const WANTED: [(&str, Covers); 4] = [
     ("a renewal asks a quorum", renewal_asks_quorum),
@@ -13,23 +14,44 @@ const WANTED: [(&str, Covers); 4] = [
 ];
 
 /// Returns the name of the row that covers a difference.
-pub(crate) fn row(scene: &Scene, difference: &Difference) -> Option<&'static str> {
-    WANTED.iter().find(|(_, covers)| covers(scene, difference)).map(|it| it.0)
+pub(crate) fn row(
+    scene: &Scene,
+    difference: &Difference,
+    etcd: &[Figures],
+) -> Option<&'static str> {
+    WANTED.iter().find(|(_, covers)| covers(scene, difference, etcd)).map(|it| it.0)
 }
 
-fn renewal_asks_quorum(scene: &Scene, difference: &Difference) -> bool {
+/// A renewal may wait as long as a linearizable read of etcd does, because that asks a quorum too.
+fn renewal_asks_quorum(scene: &Scene, difference: &Difference, etcd: &[Figures]) -> bool {
     let Difference { key, worse, better, .. } = difference;
-    let allowed = u128::from(key.measure.tolerated(*better)) + scene.links.round_trip.as_millis();
-    if key.measure == Measure::Usual {
-        return key.call == "renewal" && u128::from(*worse) <= allowed;
+    let read_at = |client: &str, measure| {
+        let key = Key { measure, client: client.into(), call: "read".into() };
+        etcd.iter().filter_map(|it| Some(it.0.get(&key)?.0)).max()
+    };
+    // A read may also wait for its own member's disk. Only a wait that the leader shares is one for the quorum.
+    let read = |measure| {
+        [&key.client, "m0"].iter().filter_map(|it| read_at(it, measure)).min().unwrap_or(0)
+    };
+    match key.measure {
+        // The client renews after a third of the lease's time.
+        Measure::LostLeases => {
+            Measure::Longest.tolerated(read(Measure::Longest)) > scene.load.lease_seconds * 2000 / 3
+        }
+        _ if key.call != "renewal" => false,
+        Measure::Usual => {
+            u128::from(*worse)
+                <= u128::from(key.measure.tolerated(*better)) + scene.links.round_trip.as_millis()
+        }
+        measure => *worse <= measure.tolerated(read(measure)),
     }
-    let cuts_leader =
-        |it: &Event| it.member == 0 && matches!(it.kind, Kind::Cut(cut) if cut != Cut::OneLink);
-    (key.call == "renewal" || key.measure == Measure::LostLeases)
-        && (loses_quorum(scene) || may_use(key, 0) && scene.events.iter().any(cuts_leader))
 }
 
-fn hung_leader_ends_watches(scene: &Scene, Difference { key, .. }: &Difference) -> bool {
+fn hung_leader_ends_watches(
+    scene: &Scene,
+    Difference { key, .. }: &Difference,
+    _: &[Figures],
+) -> bool {
     let hangs =
         |it: &Event| it.member == 0 && matches!(it.kind, Kind::Stall(Files::Log | Files::All));
     let has_ended = key.call == "watch" && key.measure == Measure::Failed && may_use(key, 0);
@@ -39,38 +61,34 @@ fn hung_leader_ends_watches(scene: &Scene, Difference { key, .. }: &Difference) 
         && scene.events.iter().any(hangs)
 }
 
-fn damaged_member_refuses(scene: &Scene, Difference { key, .. }: &Difference) -> bool {
+fn damaged_member_refuses(
+    scene: &Scene,
+    Difference { key, worse, .. }: &Difference,
+    _: &[Figures],
+) -> bool {
     let mut damaged = scene.events.iter().filter(|it| matches!(it.kind, Kind::Damage { .. }));
-    matches!(key.measure, Measure::Failed | Measure::Longest)
-        && damaged.any(|event| may_use(key, event.member))
+    // A failed call waits until a later one succeeds. So the limit on the wait also limits the failures.
+    let is_short =
+        key.measure == Measure::Longest && u128::from(*worse) < scene.patience().as_millis() / 2;
+    (key.measure == Measure::Failed || is_short) && damaged.any(|event| may_use(key, event.member))
 }
 
-fn damaged_member_is_alone(scene: &Scene, Difference { key, .. }: &Difference) -> bool {
+fn damaged_member_is_alone(
+    scene: &Scene,
+    Difference { key, .. }: &Difference,
+    _: &[Figures],
+) -> bool {
     let is_damaged = scene.has(|it| matches!(it, Kind::Damage { .. }));
     scene.members == 1 && is_damaged && key.measure != Measure::Unfounded
 }
 
-/// Returns whether two members of three are late with their answers to raft at the same time.
-fn loses_quorum(scene: &Scene) -> bool {
-    let [first, second] = scene.events[..] else { return false };
-    let silences = |event: Event| match event.kind {
-        Kind::Stall(files) | Kind::Slow { files, .. } => files != Files::Database,
-        Kind::Cut(_) | Kind::Pause | Kind::Restart { .. } | Kind::FullDisk { .. } => true,
-        _ => false,
-    };
-    let overlap = first.member != second.member && second.at < first.at + first.length;
-    scene.members == 3 && overlap && silences(first) && silences(second)
-}
-
 /// Returns whether a figure includes calls to this member.
 fn may_use(key: &Key, member: usize) -> bool {
-    key.client.strip_prefix('m').is_none_or(|number| number.parse() == Ok(member))
+    key.member().is_none_or(|it| it == member)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use crate::figures::tests::failing;
     use crate::figures::worse;
@@ -86,13 +104,16 @@ mod tests {
     #[test]
     fn a_stall_excuses_a_lost_lease_only_without_a_quorum() {
         let lost = worse(&[failing("m1", "lease", 1)], &[failing("m1", "lease", 0)]);
-        let is_wanted = |members, stalled: [usize; 2]| {
-            let (at, length) = (Duration::ZERO, Duration::from_secs(15));
-            let events =
-                stalled.map(|member| Event { at, member, kind: Kind::Stall(Files::Log), length });
-            row(&Scene { members, events: events.into(), ..Scene::draw(0) }, &lost[0]).is_some()
+        let is_wanted = |at_leader, at_follower| {
+            let reads = [("m0", at_leader), ("m1", at_follower)].map(|(client, ms)| {
+                (
+                    Key { measure: Measure::Longest, client: client.into(), call: "read".into() },
+                    (ms, String::new()),
+                )
+            });
+            renewal_asks_quorum(&Scene::draw(0), &lost[1], &[Figures(reads.into())])
         };
-        assert!(is_wanted(3, [1, 2]) && !is_wanted(3, [1, 1]) && !is_wanted(5, [1, 2]));
+        assert!(is_wanted(15_000, 15_000) && !is_wanted(50, 15_000) && !is_wanted(15_000, 1500));
     }
 
     #[test]
@@ -105,7 +126,7 @@ mod tests {
             ..drawn
         };
         let is_wanted = |client, call| {
-            row(&scene, &worse(&[failing(client, call, 9)], &[failing(client, call, 0)])[0])
+            row(&scene, &worse(&[failing(client, call, 9)], &[failing(client, call, 0)])[0], &[])
                 .is_some()
         };
         assert!(is_wanted("m1", "put") && is_wanted("all", "put"));
