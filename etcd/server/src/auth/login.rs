@@ -97,11 +97,15 @@ async fn simple_token(member: &Member, name: &str) -> Result<String, Error> {
     Ok(format!("{random}.{}", index - u64::from(!names_own_entry)))
 }
 
-/// Runs bcrypt in turn with others, on a thread of low priority. So a storm of logins delays only logins.
+/// Runs bcrypt in turn with others. Work that must wait for its turn gets a low priority, so that a storm of logins
+/// delays only logins. A single login keeps its share of a busy host.
 async fn compute<T: Send + 'static>(
     member: &Member,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Error> {
+    if !member.budgets.passwords.are_all_taken() {
+        return member.budgets.passwords.run(work).await;
+    }
     // A thread cannot raise its priority again, so the work gets a new one.
     let on_new_thread = move || {
         let thread = thread::Builder::new().name("passwords".to_owned()).spawn(|| {

@@ -36,8 +36,9 @@ impl Settings {
             }
         };
         let ended = opened.map_err(StartError::Log).and_then(|()| run(&mut Config::new(self)?));
-        if let Err(error) = &ended {
-            error!("the member ends: {error}");
+        match &ended {
+            Ok(()) => info!("closed etcd server"),
+            Err(error) => error!("the member ends: {error}"),
         }
         log.flush();
         if ended.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }

@@ -144,7 +144,7 @@ impl Http {
     }
 
     fn gateway_for(&self, request: &Parts) -> Option<&Arc<Gateway>> {
-        gateway::route(request.uri.path())?;
+        gateway::route(request.uri.path()).filter(|_| clean_target(request).is_none())?;
         self.site.gateway.as_ref().filter(|_| self.serves != Serves::Grpc)
     }
 
@@ -232,6 +232,9 @@ fn only_get() -> Response<Body> {
 /// Returns where etcd redirects a path such as `//health`. Tools send one if their endpoint ends with a slash.
 fn clean_target(request: &Parts) -> Option<HeaderValue> {
     let (path, mut names) = (request.uri.path(), Vec::new());
+    if !path.contains("//") && !path.contains("/.") {
+        return None;
+    }
     for name in path.strip_prefix('/')?.split('/') {
         match name {
             "" | "." => {}

@@ -14,6 +14,10 @@ impl Permits {
         Self(Arc::new(Semaphore::new(at_a_time)))
     }
 
+    pub(crate) fn are_all_taken(&self) -> bool {
+        self.0.available_permits() == 0
+    }
+
     /// Waits for a permit, and then runs the work.
     ///
     /// A connection does not poll its calls while its client does not read. If a call waited for the

@@ -73,7 +73,7 @@ async fn defragment(member: &Member) -> Result<(), Error> {
         "current-db-size-bytes" = size,
         "current-db-size-in-use-bytes" = in_use,
         took = ?begin.elapsed(),
-        "finished defragmenting"
+        "finished defragmenting directory"
     );
     member.world.observe(Incident::Defragmented);
     Ok(())

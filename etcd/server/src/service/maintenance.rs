@@ -21,7 +21,7 @@ use std::iter;
 use std::sync::Arc;
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::timeout;
-use tracing::warn;
+use tracing::{info, warn};
 
 /// The size of the parts of a snapshot, as in etcd.
 const SNAPSHOT_PART_BYTES: usize = 32 << 10;
@@ -210,6 +210,7 @@ impl Maintenance {
             hash.update(&blob);
             is_done = blob.is_empty();
             let blob = if is_done {
+                info!("total-bytes" = length, "successfully sent database snapshot to client");
                 Bytes::copy_from_slice(hash.clone().finish().as_ref())
             } else {
                 blob.into()

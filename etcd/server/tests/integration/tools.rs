@@ -19,6 +19,7 @@ fn a_balancer_may_check_with_head() {
             assert_eq!((response.status().as_u16(), &**response.body()), (status, ""), "{line}");
         }
         assert_eq!(web.ask("GET //health?a=b", &[], "").headers()["location"], "/health?a=b");
+        assert_eq!(web.ask("POST /v3//kv/range", &[], "").headers()["location"], "/v3/kv/range");
     }
 }
 

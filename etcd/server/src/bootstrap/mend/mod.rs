@@ -217,7 +217,10 @@ pub(super) async fn run(config: &Config, fetched: Option<Staged>) -> Result<(), 
 async fn fetch_while_stopped(config: &Config, dir: &DataDir) -> Result<Staged, MendError> {
     // A crash may have left a copy, which takes room.
     staged::remove(&*config.world.disk(), &dir.snap)?;
-    check_allowed(config)?;
+    let allowed = match check_allowed(config) {
+        Err(MendError::Off) => return Err(MendError::Off),
+        allowed => allowed,
+    };
     if config.founding.force_new_cluster {
         return Err(MendError::Forced);
     }
@@ -234,6 +237,11 @@ async fn fetch_while_stopped(config: &Config, dir: &DataDir) -> Result<Staged, M
     let (asked, client) = (request.clone(), &ports.peer_client());
     let _peers = ports.answer_peers(move |call| asked.answer(&call))?;
     let _probes = ports.answer_sick(Sickness::Damaged)?;
+    if let Err(error) = allowed {
+        // Another damaged member may be waiting to hear that this one is damaged too.
+        sleep(ATTEMPTS * PAUSE).await;
+        return Err(error);
+    }
     let fetcher = Fetcher { config, owner: log.owner, commit: log.commit, client, request };
     let mut had_bad_copy = false;
     for _ in 1..ATTEMPTS {

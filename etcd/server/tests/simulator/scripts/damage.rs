@@ -51,7 +51,7 @@ pub(super) fn flip(host: &Host) {
 }
 
 /// Creates `db.damaged`. A member does not replace its database while that file exists.
-fn forbid_mending(host: &Host) {
+pub(super) fn forbid_mending(host: &Host) {
     let (disk, path) = (host.drive.disk(), Path::new(DATABASE).with_extension("damaged"));
     disk.create(&path).unwrap();
     disk.sync_dir(path.parent().unwrap()).unwrap();

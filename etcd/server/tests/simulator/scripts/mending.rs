@@ -1,7 +1,7 @@
 //! A member replaces its damaged database with a copy from a healthy member, but only where that is safe.
 
 use super::calls::{exists, put, status};
-use super::damage::{RIGHT, WRONG, flip, restart_with_wrong_value, run};
+use super::damage::{RIGHT, WRONG, flip, forbid_mending, restart_with_wrong_value, run};
 use super::failover::under_load;
 use super::{await_words, roles, run_seeds};
 use crate::cluster::events::{HARMED, await_incident};
@@ -224,6 +224,22 @@ fn a_removed_member_gets_no_further_part_of_a_copy() {
             client.command("Cluster/MemberRemove", &MemberIdRequest { id }).await.unwrap();
             await_words(host.number, "cannot mend itself").await;
             assert!(!file_has(host, ".damaged", WRONG));
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_damaged_member_that_must_not_mend_itself_lets_another_one_mend() {
+    run_seeds(2, |_| {
+        run(3, "", async |cluster| {
+            let (_, followers) = roles(cluster);
+            forbid_mending(followers[0]);
+            for host in &followers {
+                host.kill();
+                flip(host);
+            }
+            Box::pin(await_mended(cluster, followers[1])).await;
         });
     });
 }
