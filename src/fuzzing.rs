@@ -8,6 +8,7 @@
 #[cfg(feature = "net")]
 mod calls;
 mod carried;
+mod choices;
 mod codecs;
 mod decode;
 mod encode;
@@ -26,6 +27,7 @@ mod raftpb;
 mod transport;
 
 pub use carried::carried;
+pub use choices::Choices;
 pub use codecs::{Decoder, Encoder, Outcome, Stream, decode_as_etcd, decode_pieces};
 pub use decode::stream_header_bytes;
 pub use env::Env;
