@@ -16,9 +16,13 @@
 //! - The naive decoder returns the same result.
 //! - The payload survives being split into other chunks.
 //! - Nothing is allocated.
+//!
+//! An input can also be a recipe for [`session`].
 
 pub mod naive;
+pub(super) mod session;
 
+use super::Choices;
 use super::env::Env;
 use super::input::Input;
 use crate::http::{
@@ -47,6 +51,20 @@ fn limits(input: &mut Input<'_>) -> HeadLimits {
         2 => HeadLimits { headers_max: 0, ..HeadLimits::default() },
         _ => HeadLimits { bytes_max: usize::MAX, headers_max: usize::MAX },
     }
+}
+
+/// Returns the limits, the sizes of pieces, and the head. `start` makes the first line for a recipe.
+fn head_case(
+    input: &[u8],
+    start: fn(&mut Choices<'_>) -> String,
+) -> (HeadLimits, impl Iterator<Item = usize>, Vec<u8>) {
+    let Some(mut choices) = Choices::of(input) else {
+        let mut input = Input(input);
+        return (limits(&mut input), input.sizes(), input.rest().to_vec());
+    };
+    let cuts = Input(choices.bytes(1)).sizes();
+    let (limits, bytes) = session::head(start(&mut choices), &mut choices);
+    (limits, cuts, bytes)
 }
 
 type Parsed<H> = Result<Option<(H, usize)>, HeadError>;
@@ -122,10 +140,9 @@ fn points_at_a_header(body: &Result<Body, HeadError>, written: &[u8]) {
 }
 
 pub(super) fn request(input: &[u8], env: &Env) {
-    let mut input = Input(input);
-    let (limits, cuts) = (limits(&mut input), input.sizes());
+    let (limits, cuts, bytes) = head_case(input, session::request_line);
     let (parse, naive) = (RequestHead::parse, naive::request);
-    if let Some(head) = head(input.rest(), &limits, cuts, env, parse, naive, RequestHead::write) {
+    if let Some(head) = head(&bytes, &limits, cuts, env, parse, naive, RequestHead::write) {
         let mut written = Vec::new();
         head.write(&mut written).expect("the head can be written");
         points_at_a_header(&head.body(), &written);
@@ -134,10 +151,9 @@ pub(super) fn request(input: &[u8], env: &Env) {
 }
 
 pub(super) fn response(input: &[u8], env: &Env) {
-    let mut input = Input(input);
-    let (limits, cuts) = (limits(&mut input), input.sizes());
+    let (limits, cuts, bytes) = head_case(input, session::status_line);
     let (parse, naive) = (ResponseHead::parse, naive::response);
-    if let Some(head) = head(input.rest(), &limits, cuts, env, parse, naive, ResponseHead::write) {
+    if let Some(head) = head(&bytes, &limits, cuts, env, parse, naive, ResponseHead::write) {
         let mut written = Vec::new();
         head.write(&mut written).expect("the head can be written");
         let body = head.body("GET");
@@ -191,6 +207,8 @@ fn steps(
     let mut was_framing = false;
     loop {
         let raw = &bytes[consumed..arrived];
+        #[cfg(feature = "net")]
+        check_shortcuts(body, raw);
         let was_over = body.is_over();
         let step = match body.step(raw) {
             Ok(step) => step,
@@ -230,6 +248,19 @@ fn steps(
             Some(Step::End) => return End { consumed, error: None },
         }
     }
+}
+
+/// Checks that the shortcuts of the transport agree with the steps.
+#[cfg(feature = "net")]
+fn check_shortcuts(body: &Body, raw: &[u8]) {
+    let (mut fast, mut slow) = (body.clone(), body.clone());
+    if let Some(payload) = fast.only_chunk(raw) {
+        assert_eq!(slow.step(raw), Ok(Some(Step::Framing(payload.start))));
+        assert_eq!(slow.payload_left(), payload.len() as u64);
+        assert_eq!(slow.step(&raw[payload.start..]), Ok(Some(Step::Payload(payload.len()))));
+        assert_eq!(slow.step(&raw[payload.end..]), Ok(Some(Step::Framing(CHUNK_END.len()))));
+    }
+    assert_eq!(fast, slow);
 }
 
 /// Splits `payload` into chunks of these `sizes`.
@@ -274,7 +305,8 @@ impl Outcome {
 }
 
 pub(super) fn body(input: &[u8], env: &Env) {
-    let mut input = Input(input);
+    let generated = Choices::of(input).map(session::body);
+    let mut input = Input(generated.as_deref().unwrap_or(input));
     let framing = input.byte();
     let cuts = input.sizes();
     let body = match framing {
@@ -284,6 +316,7 @@ pub(super) fn body(input: &[u8], env: &Env) {
         0xc2 => Body::length(input.number()),
         _ => Body::length((framing - 0xc3).into()),
     };
+    assert_eq!(body.is_until_close(), framing == 0xc1);
     let bytes = input.rest();
 
     let whole = decode(body.clone(), bytes, std::iter::empty()).independent();

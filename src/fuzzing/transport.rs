@@ -3,14 +3,15 @@
 //! This file has the runtime and the sockets, and each submodule has the targets for one kind of connection.
 
 mod client;
+mod exchange;
 mod server;
 mod snapshot_parts;
 
-pub(super) use client::{client_connection, stream_receive};
-pub(super) use server::server_connection;
+pub(super) use client::stream_receive;
 pub(super) use snapshot_parts::snapshot_parts;
 
 use super::codecs::BLOCK_BYTES;
+use super::{Choices, Env};
 use crate::buf::{Pool, PoolConfig};
 use crate::raftpb::Message;
 use crate::transport::{BoxSocket, Dial, DialFuture, PeerUrl, TransportConfig};
@@ -38,6 +39,16 @@ type Messages = Vec<(GroupId, Message)>;
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
     Builder::new_current_thread().enable_time().build().expect("a thread needs nothing")
 });
+
+pub(super) fn server_connection(input: &[u8], env: &Env) {
+    let generated = Choices::of(input).map(exchange::requests);
+    server::server_connection(generated.as_deref().unwrap_or(input), env);
+}
+
+pub(super) fn client_connection(input: &[u8], env: &Env) {
+    let generated = Choices::of(input).map(exchange::responses);
+    client::client_connection(generated.as_deref().unwrap_or(input), env);
+}
 
 /// Runs a future that needs no time. If a task panicked, the future never completes.
 async fn within_patience(what: impl Future<Output = ()>) {

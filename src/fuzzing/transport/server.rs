@@ -30,7 +30,7 @@ use std::sync::{Arc, LazyLock, Mutex};
 
 const REMOVED: MemberId = MemberId(0xdead);
 /// The id of the transcripts from which the seeds come.
-const CLUSTER: &str = "cdf818194e3a8c32";
+pub(super) const CLUSTER: &str = "cdf818194e3a8c32";
 
 /// The header that marks the responses of [`Echo`].
 const ECHO: &str = "X-Echo";
