@@ -53,10 +53,14 @@ build() (
         set -- "$@" --bin "$name" --features "$feature"
     done
     options='--cfg fuzzing -Cdebug-assertions -Cpasses=sancov-module -Cllvm-args=-simplifycfg-branch-fold-threshold=0'
-    for kind in level=4 inline-8bit-counters pc-table trace-compares; do
+    for kind in level=4 inline-8bit-counters pc-table; do
         options="$options -Cllvm-args=-sanitizer-coverage-$kind"
     done
-    case $host in *-linux-*) options="$options -Cllvm-args=-sanitizer-coverage-stack-depth" ;; esac
+    # Traced comparisons help to guess bytes. The decoders of streams get generated sessions, and are twice as fast without.
+    if echo "$names" | grep -qvxE '(msgappv2|msgapp|message|groups)_decode'; then
+        options="$options -Cllvm-args=-sanitizer-coverage-trace-compares"
+        case $host in *-linux-*) options="$options -Cllvm-args=-sanitizer-coverage-stack-depth" ;; esac
+    fi
     [ "${SANITIZER:-none}" = none ] || options="$options -Zsanitizer=$SANITIZER"
     # With --target, build scripts and macros do not get these options.
     RUSTFLAGS="$options ${RUSTFLAGS:-}" cargo build --manifest-path fuzz/Cargo.toml --release --no-default-features \
@@ -82,6 +86,8 @@ dictionary() {
 # The flags of libFuzzer for a target. Longer inputs than these find nothing a shorter one does not,
 # but for a decoder's blocks and lists, and the trailers of a body, which need some length.
 flags() {
+    # Inputs grow slowly. That is the default only without a custom mutator.
+    echo -len_control=100
     case $1 in
     wal_read | snap_read) echo "-max_len=8192" ;;
     http2_connection | member_grpc | packs) echo "-max_len=4096" ;;
@@ -90,9 +96,10 @@ flags() {
     certificates) echo "-max_len=8192" ;;
     serde_decode) echo "-max_len=4096 -dict=fuzz/dict/serde.dict" ;;
     snapshot_parts) echo "-max_len=98" ;;
-    call_frames) echo "-max_len=256" ;;
+    call_frames) echo "-max_len=512" ;;
     bolt_open) echo "-max_len=16386" ;;
-    *_decode | framed | stream_receive) echo "-dict=fuzz/dict/stream.dict -max_len=16384" ;;
+    # Nearly each session runs some loop a new number of times. Keeping and weighing all these took two thirds of the time.
+    *_decode | framed | stream_receive) echo "-dict=fuzz/dict/stream.dict -max_len=16384 -entropic=0 -use_counters=0 -reduce_inputs=0" ;;
     http_body) echo "-dict=fuzz/dict/http.dict -max_len=20480" ;;
     *_connection) echo "-dict=fuzz/dict/http.dict -max_len=4096" ;;
     http_*) echo "-dict=fuzz/dict/http.dict -max_len=2048" ;;

@@ -10,6 +10,7 @@ mod calls;
 mod carried;
 mod choices;
 mod codecs;
+mod compare;
 mod decode;
 mod encode;
 mod env;
@@ -19,10 +20,15 @@ mod groups;
 #[cfg(feature = "http")]
 pub mod http;
 mod input;
+#[cfg(feature = "etcd-2")]
+mod msgapp;
 pub mod naive;
+mod other_type;
 #[cfg(feature = "compression")]
 mod packs;
+mod protobuf;
 mod raftpb;
+mod session;
 #[cfg(feature = "net")]
 mod transport;
 
@@ -31,6 +37,7 @@ pub use choices::Choices;
 pub use codecs::{Decoder, Encoder, Outcome, Stream, decode_as_etcd, decode_pieces};
 pub use decode::stream_header_bytes;
 pub use env::Env;
+pub use session::Session;
 
 use std::fs;
 use std::path::Path;
@@ -43,6 +50,8 @@ pub const TARGETS: &[(&str, Body)] = &[
     ("msgappv2_decode", |input, env| decode::stream(Stream::MsgAppV2, input, env)),
     ("message_decode", |input, env| decode::stream(Stream::Message, input, env)),
     ("groups_decode", groups::stream),
+    #[cfg(feature = "etcd-2")]
+    ("msgapp_decode", msgapp::stream),
     #[cfg(feature = "framed")]
     ("framed", framed::adapters),
     ("msgappv2_encode", |input, env| encode::stream(Stream::MsgAppV2, input, env)),
@@ -89,5 +98,63 @@ pub fn check_corpus(targets: &[(&str, Body)], corpus: &Path, env: &Env) {
             count += 1;
         }
         assert!(count > 0, "{target} has a corpus");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Choices, Env, Session, TARGETS};
+    use std::time::Instant;
+
+    /// Runs the recipes of the first `count` seeds through `target`.
+    #[allow(clippy::disallowed_methods, reason = "an origin is needed, and no more")]
+    fn run(target: &str, count: u64) {
+        let env = Env::uncounted(Instant::now());
+        let (_, body) = TARGETS.iter().find(|(name, _)| *name == target).unwrap();
+        for seed in 0..count {
+            let recipe = Choices::recipe(seed);
+            let passed = std::panic::catch_unwind(|| body(&recipe, &env));
+            assert!(
+                passed.is_ok(),
+                "{target}, seed {seed}: {:?}",
+                Session::of_target(target, &recipe)
+            );
+        }
+    }
+
+    #[test]
+    fn msgappv2_decodes_seeded_sessions() {
+        run("msgappv2_decode", 10_000);
+    }
+
+    #[test]
+    fn the_other_streams_decode_seeded_sessions() {
+        for target in ["message_decode", "groups_decode", "msgapp_decode", "framed"] {
+            run(target, 1500);
+        }
+        run("stream_receive", 200);
+    }
+
+    #[test]
+    fn raftpb_decodes_seeded_messages() {
+        for target in ["raftpb_message", "raftpb_entry", "raftpb_others"] {
+            run(target, 1000);
+        }
+    }
+
+    #[test]
+    fn prints_a_session_as_frames() {
+        let [one, six] = [1, 6].map(u64::to_be_bytes);
+        let input = [&[0; 6][..], &[0, 1], &one, &six, b"\x18\x01\x22\x02hi", &six, &[7]].concat();
+        let text = format!("{:?}", Session::of_target("msgappv2_decode", &input).unwrap());
+        let frames = "frame 0 at byte 0: linkHeartbeat
+frame 1 at byte 1: AppEntries
+  MsgApp from 0 to 0, term 0, log term 0, index 0, commit 6, entries 1
+  EntryNormal: term 0, index 1, 2 bytes of data
+  31 bytes: 01000000000000000100000000000000061801220268690000000000000006
+end at byte 32: Malformed
+  1 bytes: 07
+";
+        assert!(text.ends_with(frames), "{text}");
     }
 }

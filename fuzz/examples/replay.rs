@@ -6,7 +6,7 @@
 
 use raftwire::codec::Frame;
 use raftwire::error::{DecodeError, DecodeErrorKind as Kind};
-use raftwire::fuzzing::{Stream, decode_as_etcd, stream_header_bytes};
+use raftwire::fuzzing::{Choices, Stream, decode_as_etcd, stream_header_bytes};
 use raftwire::raftpb::Message;
 use raftwire_tools::json::Written;
 use serde::Deserialize;
@@ -133,6 +133,10 @@ fn cases(corpus: &Path) -> Result<Vec<Case>> {
         paths.sort();
         for path in paths {
             let input = fs::read(&path)?;
+            // A recipe is not a stream.
+            if Choices::of(&input).is_some() {
+                continue;
+            }
             let after_header = input.get(stream_header_bytes()..).unwrap_or_default();
             let (stream, bytes) = match target {
                 "msgappv2_decode" => (Stream::MsgAppV2, after_header.to_vec()),

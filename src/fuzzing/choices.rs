@@ -6,6 +6,8 @@
 //! A recipe that ends early yields zeros, and zero is always the plainest choice. So a shorter recipe
 //! stands for a simpler input. A generator must also work well with uniformly random recipes.
 
+use std::sync::LazyLock;
+
 /// The rest of a recipe.
 #[derive(Clone, Debug)]
 pub struct Choices<'a>(pub(super) &'a [u8]);
@@ -48,6 +50,9 @@ impl<'a> Choices<'a> {
 
     /// Returns a number below `end`, or 0 if there is none.
     pub fn below(&mut self, end: usize) -> usize {
+        if let 2..=256 = end {
+            return usize::from(self.byte()) % end;
+        }
         let (mut number, mut left) = (0, end.saturating_sub(1));
         while left > 0 {
             (number, left) = (number << 8 | usize::from(self.byte()), left >> 8);
@@ -111,8 +116,9 @@ impl<'a> Choices<'a> {
         if matches!(first, 0 | 0x80 | 0xff) {
             return vec![first; len];
         }
+        static COUNTING: LazyLock<Vec<u8>> = LazyLock::new(|| (0..=255).chain(0..=255).collect());
         let mut payload = Vec::with_capacity(len);
-        payload.extend((0..251).take(len).map(|step| first.wrapping_add(step)));
+        payload.extend_from_slice(&COUNTING[first.into()..][..len.min(251)]);
         while payload.len() < len {
             payload.extend_from_within(..payload.len().min(len - payload.len()));
         }

@@ -2,8 +2,9 @@
 //!
 //! The targets and the integration tests call the real codecs through it, and `naive.rs` has the codec to compare with.
 
+use super::session::Arrival;
 use crate::MemberId;
-use crate::buf::{Need, Pool, PoolConfig, ReceiveBuffer, Space, WriteQueue};
+use crate::buf::{Charge, Need, Pool, PoolConfig, ReceiveBuffer, Space, WriteQueue};
 use crate::codec::{CodecConfig, Deviations, Frame, FrameKind, Mode, message, msgappv2};
 use crate::error::{DecodeError, EncodeError};
 use crate::raftpb::{Message, RaftMessage};
@@ -146,20 +147,37 @@ pub struct Outcome<M = Message> {
 /// The smallest block size, so that frames of small inputs span two blocks.
 pub(super) const BLOCK_BYTES: usize = 4 << 10;
 
-/// Receives `bytes` in pieces of these `sizes`, and calls `decode` after each, until it fails.
+/// The memory of a decoder.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Memory {
+    pub(super) block_bytes: usize,
+    /// If set, other streams leave only this much of the budget, until the decoder waits for more.
+    pub(super) spare_bytes: Option<usize>,
+}
+
+impl Default for Memory {
+    fn default() -> Self {
+        Self { block_bytes: BLOCK_BYTES, spare_bytes: None }
+    }
+}
+
+/// Takes all complete frames, and returns what its decoder needs next.
+type Decode<'a> = &'a mut dyn FnMut(&mut ReceiveBuffer) -> Result<Need, DecodeError>;
+
+/// Receives `bytes`, and calls `decode` after each read, until it fails.
 ///
-/// `decode` takes all complete frames, and returns what its decoder needs next.
+/// The decoder must ask for more bytes than it has, and for no more than its next step takes.
 pub(super) fn feed(
     mut bytes: &[u8],
-    mut sizes: impl Iterator<Item = usize>,
+    arrival: &Arrival,
     now: Instant,
     mut needed: Need,
-    mut decode: impl FnMut(&mut ReceiveBuffer) -> Result<Need, DecodeError>,
+    decode: Decode<'_>,
 ) -> (ReceiveBuffer, Result<(), DecodeError>) {
-    let mut received = ReceiveBuffer::new(Pool::new(PoolConfig {
-        block_bytes: BLOCK_BYTES,
-        ..PoolConfig::default()
-    }));
+    let Memory { block_bytes, spare_bytes } = arrival.memory;
+    let mut received =
+        ReceiveBuffer::new(Pool::new(PoolConfig { block_bytes, ..PoolConfig::default() }));
+    let (mut sizes, mut arrived) = (arrival.sizes.iter().copied(), 0);
     while !bytes.is_empty() {
         let size = sizes.next().unwrap_or(bytes.len()).min(bytes.len());
         let (mut piece, rest) = bytes.split_at(size);
@@ -172,39 +190,87 @@ pub(super) fn feed(
             assert!(count > 0, "a room has space for at least one byte");
             room.put_slice(&piece[..count]);
             piece.advance(count);
-            match decode(&mut received) {
+            arrived += count;
+            let before = received.unparsed().len();
+            let is_early = matches!(needed, Need::Bytes(len) if before < len);
+            let decoded = match spare_bytes {
+                Some(spare_bytes) => {
+                    decode_with_little_memory(&mut received, spare_bytes, now, decode)
+                }
+                None => decode(&mut received),
+            };
+            match decoded {
                 Ok(next) => needed = next,
                 Err(error) => return (received, Err(error)),
             }
+            let left = received.unparsed().len();
+            assert!(!is_early || left == before, "the decoder asked for more than it needed");
+            assert!(
+                matches!(needed, Need::Bytes(len) if len > left),
+                "the decoder has {left} bytes, and needs {needed:?}"
+            );
+            assert_eq!(
+                received.slicer.position,
+                (arrived - left) as u64,
+                "each parsed byte counts once"
+            );
         }
     }
     (received, Ok(()))
 }
 
-/// Decodes a stream that arrives in pieces of these `sizes`, and calls `take` for each frame.
-pub(super) fn decode_into<M: RaftMessage + Debug + PartialEq>(
+/// Decodes while only `spare_bytes` of the budget are free. Frees the rest if the decoder waits for it.
+fn decode_with_little_memory(
+    received: &mut ReceiveBuffer,
+    spare_bytes: usize,
+    now: Instant,
+    decode: Decode<'_>,
+) -> Result<Need, DecodeError> {
+    let (pool, stats) = (received.pool(), received.pool().stats());
+    let used_bytes = stats.allocated_bytes - stats.free_bytes;
+    let others = Charge::new(pool, pool.config().budget_bytes - used_bytes - spare_bytes);
+    let mut needed = decode(received)?;
+    if let Need::Memory(_) = needed {
+        // A caller may try again before there is memory.
+        received.space(needed, now)?;
+        needed = decode(received)?;
+    }
+    drop(others);
+    if let Need::Memory(_) = needed {
+        assert!(matches!(received.space(needed, now), Ok(Space::Decode)), "the budget is free");
+        needed = decode(received)?;
+    }
+    Ok(needed)
+}
+
+/// Decodes a stream, and calls `take` for each frame.
+pub(super) fn decode_into<M: RaftMessage>(
     stream: Stream,
     config: &CodecConfig,
     bytes: &[u8],
-    sizes: impl Iterator<Item = usize>,
+    arrival: &Arrival,
     now: Instant,
-    mut take: impl FnMut(Frame<M>),
+    take: &mut dyn FnMut(Frame<M>),
 ) -> Outcome<M> {
     let mut decoder = Decoder::new(stream, config.clone());
-    let (mut received, fed) = feed(bytes, sizes, now, decoder.needed(), |received| {
+    let (mut received, fed) = feed(bytes, arrival, now, decoder.needed(), &mut |received| {
         while let Some(frame) = decoder.decode(received)? {
             take(frame);
+        }
+        #[cfg(feature = "net")]
+        if let Decoder::MsgAppV2(decoder) = &decoder {
+            let is_idle = decoder.predicted_bytes() == 0;
+            assert!(
+                decoder.is_within_entries() || is_idle,
+                "only a frame that has begun predicts bytes"
+            );
         }
         Ok(decoder.needed())
     });
     let end = decoder.finish(&received);
     if let Err(error) = fed {
-        assert_eq!(end, Err(error), "the decoder keeps returning its error");
-        assert_eq!(
-            decoder.decode(&mut received),
-            Err(error),
-            "the decoder keeps returning its error"
-        );
+        let again = decoder.decode(&mut received).err();
+        assert_eq!([end.err(), again], [Some(error); 2], "the decoder keeps returning its error");
     }
     Outcome { frames: Vec::new(), end, offset: decoder.offset(), state: decoder.state() }
 }
@@ -217,8 +283,9 @@ pub fn decode_pieces<M: RaftMessage + Debug + PartialEq>(
     sizes: impl Iterator<Item = usize>,
     now: Instant,
 ) -> Outcome<M> {
-    let mut frames = Vec::new();
-    let outcome = decode_into(stream, config, bytes, sizes, now, |frame| frames.push(frame));
+    let (arrival, mut frames) = (Arrival::new(sizes, bytes.len()), Vec::new());
+    let outcome =
+        decode_into(stream, config, bytes, &arrival, now, &mut |frame| frames.push(frame));
     Outcome { frames, ..outcome }
 }
 

@@ -1,28 +1,32 @@
 //! Fuzz targets for the decoders of both streams.
 //!
-//! The input is a header of [`stream_header_bytes`] bytes with choices, followed by the stream.
-//! Properties:
+//! The input is a [`Session`]: a recipe, or a header of [`stream_header_bytes`] bytes with choices
+//! and then the stream. Properties:
 //!
-//! - The frames, end, offset and state do not depend on how the stream is split.
+//! - The frames, end, offset and state do not depend on how the stream is split, on the size of
+//!   the blocks, on waits for memory, or on whether the consumer keeps the frames.
 //! - The frames cover the stream without gaps. An error lies after the last frame.
 //! - Strict mode accepts what `AsEtcd` mode accepts up to the first deviation. It reports no
 //!   deviations.
-//! - The naive decoder returns the same frames and the same end.
+//! - The naive decoder returns the same frames, deviations, state and end.
+//! - The dialect of raft-rs and another message type get the same entries.
 //! - The decoded messages can be encoded in the chosen dialect. They decode to the same messages,
 //!   which encode to the same bytes.
 //! - Memory stays below [`peak_max`].
 
 use super::carried::{carried, may_become_too_deep};
-use super::codecs::{self, BLOCK_BYTES, Outcome, Stream};
+use super::codecs::{self, BLOCK_BYTES, Memory, Outcome, Stream};
+use super::compare::{self, assert_same, is_rejected, is_strictness};
 use super::env::Env;
 use super::input::Input;
-use super::naive::{self, End};
-use super::raftpb;
-use crate::MemberId;
+use super::naive;
+use super::other_type::Picky;
+use super::session::{Arrival, Check, Session};
 use crate::buf::POOLED_VECS_MAX;
 use crate::codec::{CodecConfig, Deviations, Frame, Limits, Mode};
-use crate::error::{DecodeError, DecodeErrorKind as Kind};
+use crate::error::DecodeErrorKind as Kind;
 use crate::raftpb::{Dialect, Entry, Message, RESPONSES_MAX};
+use crate::{GroupId, MemberId};
 
 /// The size of the header. It has one byte each for the dialect, the limits, whether terms are
 /// checked, the two ids, and the sizes of the pieces.
@@ -60,38 +64,80 @@ pub(super) fn config(input: &mut Input<'_>) -> CodecConfig {
 }
 
 pub(super) fn stream(stream: Stream, input: &[u8], env: &Env) {
-    let mut input = Input(input);
-    let config = config(&mut input);
-    let cuts = input.sizes();
-    let bytes = input.rest();
-
-    let strict = independent_of_cuts(stream, &config, bytes, cuts, env);
-    let lenient = CodecConfig { mode: Mode::AsEtcd, ..config };
-    let cuts = Input(&bytes[..bytes.len().min(1)]).sizes();
-    let etcd = independent_of_cuts(stream, &lenient, bytes, cuts, env);
-    for outcome in [&strict, &etcd] {
-        tiles(outcome, bytes);
+    let session = &Session::read(stream.into(), input);
+    let (config, bytes, whole) = (&session.config, &session.bytes, &session.whole());
+    let lenient = CodecConfig { mode: Mode::AsEtcd, ..config.clone() };
+    let etcd = decode(session, &lenient, whole, env);
+    compare::with_naive(
+        session,
+        &lenient,
+        etcd.frames.iter().map(|frame| (GroupId(0), frame)),
+        etcd.end,
+    );
+    if session.gets(Check::Cuts) {
+        independent_of_arrival(session, &lenient, &etcd, env);
     }
-    compare_modes(&config, &strict, &etcd);
-    compare_with_naive(stream, &lenient, &etcd, bytes);
+    if session.gets(Check::StrictCuts) {
+        let strict = decode(session, config, whole, env);
+        compare_modes(config, &strict, &etcd);
+        independent_of_arrival(session, config, &strict, env);
+    } else if session.gets(Check::Strict) {
+        compare_modes(config, &decode(session, config, &session.arrivals[0], env), &etcd);
+    }
+    if session.gets(Check::RaftRs) {
+        let config = CodecConfig { dialect: Dialect::RaftRs, ..lenient };
+        let raft_rs = decode(session, &config, &session.arrivals[0], env);
+        for (found, expected) in raft_rs.frames.iter().zip(&etcd.frames) {
+            assert_same(
+                &found.message.entries,
+                &expected.message.entries,
+                "raft-rs has other entries",
+            );
+            assert_eq!(found.message.vote, MemberId(0), "raft-rs has no vote");
+        }
+    }
+    if session.gets(Check::OtherType) {
+        drop(session.messages::<Picky>(env.now));
+    }
     let lenient = CodecConfig { limits: Limits::default(), ..lenient };
-    survives_encoding(stream, &lenient, &etcd, env);
-    stays_small(stream, &lenient, bytes, env);
+    if session.gets(Check::Encoding) {
+        survives_encoding(stream, &lenient, &etcd, env);
+    }
+    if session.gets(Check::Memory) {
+        stays_small(session, env, |arrival| {
+            codecs::decode_into::<Message>(stream, &lenient, bytes, arrival, env.now, &mut drop);
+        });
+    }
 }
 
-fn independent_of_cuts(
-    stream: Stream,
-    config: &CodecConfig,
-    bytes: &[u8],
-    cuts: impl Iterator<Item = usize>,
-    env: &Env,
-) -> Outcome {
-    let whole = codecs::decode_pieces(stream, config, bytes, std::iter::empty(), env.now);
-    let bytewise = codecs::decode_pieces(stream, config, bytes, std::iter::repeat(1), env.now);
-    assert_eq!(whole, bytewise, "the result depends on how the input is split");
-    let pieces = codecs::decode_pieces(stream, config, bytes, cuts, env.now);
-    assert_eq!(whole, pieces, "the result depends on how the input is split");
-    whole
+fn decode(session: &Session, config: &CodecConfig, arrival: &Arrival, env: &Env) -> Outcome {
+    let mut frames = Vec::with_capacity(8);
+    let take = &mut |frame| frames.push(frame);
+    let outcome =
+        codecs::decode_into(session.stream(), config, &session.bytes, arrival, env.now, take);
+    let outcome = Outcome { frames, ..outcome };
+    tiles(&outcome, &session.bytes);
+    if let Some(state) = outcome.state {
+        let expected = outcome.frames.iter().fold((0, 0), naive::state_after);
+        assert_eq!((state.term, state.index), expected, "the state follows from the frames");
+    }
+    outcome
+}
+
+/// Drops each frame at once, so that the decoder reuses its blocks and lists.
+fn independent_of_arrival(session: &Session, config: &CodecConfig, whole: &Outcome, env: &Env) {
+    const WHAT: &str = "the result depends on how the stream arrives";
+    for arrival in &session.arrivals {
+        let mut frames = whole.frames.iter();
+        let take = &mut |frame| assert_same(&Some(&frame), &frames.next(), WHAT);
+        let Outcome { end, offset, state, .. } =
+            codecs::decode_into(session.stream(), config, &session.bytes, arrival, env.now, take);
+        assert_eq!(
+            (end, offset, state, frames.len()),
+            (whole.end, whole.offset, whole.state, 0),
+            "{WHAT}"
+        );
+    }
 }
 
 fn tiles(outcome: &Outcome, bytes: &[u8]) {
@@ -105,27 +151,18 @@ fn tiles(outcome: &Outcome, bytes: &[u8]) {
     match outcome.end {
         Ok(deviations) if deviations.is_empty() => assert_eq!(offset, len, "all is decoded"),
         Ok(_) => assert!(offset < len, "the stream ends inside a frame"),
+        Err(error) if error.kind == Kind::Truncated => assert_eq!(error.offset, len, "{error}"),
         Err(error) => assert!((offset..=len).contains(&error.offset), "{error} of {len} bytes"),
     }
 }
 
-/// Returns whether only strict mode reports this error.
-fn is_strictness(error: &DecodeError) -> bool {
-    matches!(
-        error.kind,
-        Kind::NotMsgApp(_) | Kind::EntryIndex { .. } | Kind::EntryTerm { .. } | Kind::IndexWrap
-    )
-}
-
 fn compare_modes(config: &CodecConfig, strict: &Outcome, etcd: &Outcome) {
-    let rejects = |found: Deviations| {
-        found.names().any(|name| config.check_entry_terms || name != "entry-term")
-    };
-    let taken = etcd.frames.iter().take_while(|frame| !rejects(frame.deviations)).count();
+    let taken =
+        etcd.frames.iter().take_while(|frame| !is_rejected(frame.deviations, config)).count();
     assert_eq!(strict.frames.len(), taken, "strict mode stops at the first deviation");
     for (strict, etcd) in strict.frames.iter().zip(&etcd.frames) {
         assert!(strict.deviations.is_empty(), "strict mode reports none");
-        assert_eq!(strict.message, etcd.message);
+        assert_same(&strict.message, &etcd.message, "strict mode returns another message");
         assert_eq!((strict.kind, strict.offset), (etcd.kind, etcd.offset));
     }
     match (strict.end, etcd.end) {
@@ -133,7 +170,7 @@ fn compare_modes(config: &CodecConfig, strict: &Outcome, etcd: &Outcome) {
             assert!(found.is_empty(), "strict mode reports none");
             assert_eq!(etcd, Ok(found));
         }
-        (Err(error), etcd) if !is_strictness(&error) => {
+        (Err(error), etcd) if !is_strictness(error.kind) => {
             let between = error.kind == Kind::Truncated && etcd.is_ok();
             assert!(etcd == Err(error) || between, "{error}, {etcd:?}");
         }
@@ -147,35 +184,6 @@ fn compare_modes(config: &CodecConfig, strict: &Outcome, etcd: &Outcome) {
     }
 }
 
-fn compare_with_naive(stream: Stream, config: &CodecConfig, etcd: &Outcome, bytes: &[u8]) {
-    let (local, remote) = (config.local, config.remote);
-    let (frames, end) = naive::decode(stream, bytes, &config.limits, local.0, remote.0);
-    for (ours, (kind, message)) in etcd.frames.iter().zip(&frames) {
-        assert_eq!((ours.kind, &ours.message), (*kind, message));
-    }
-    let ours = match etcd.end {
-        Ok(deviations) if deviations.is_empty() => End::Clean,
-        Ok(_) => End::BetweenFields,
-        Err(error) if error.kind == Kind::Truncated => End::InsideField,
-        Err(_) => End::Malformed,
-    };
-    if (etcd.frames.len(), ours) == (frames.len(), end) {
-        return;
-    }
-    let error = etcd.end.err();
-    // The codec reduces huge limits to what memory could hold. The naive decoder does not.
-    let lowered =
-        |error: &DecodeError| matches!(error.kind, Kind::Limit { limit, .. } if limit >= 1 << 56);
-    let lowered = error.as_ref().is_some_and(lowered) && etcd.frames.len() == frames.len();
-    assert!(
-        lowered || raftpb::may_differ(error.as_ref(), end == End::TooDeep),
-        "{} frames and {:?}, naive {} frames and {end:?}",
-        etcd.frames.len(),
-        etcd.end,
-        frames.len()
-    );
-}
-
 fn survives_encoding(stream: Stream, config: &CodecConfig, etcd: &Outcome, env: &Env) {
     let messages = etcd.frames.iter().map(|frame| &frame.message);
     let messages = messages.filter(|message| !may_become_too_deep(message));
@@ -187,7 +195,7 @@ fn survives_encoding(stream: Stream, config: &CodecConfig, etcd: &Outcome, env: 
         assert_eq!(frame.kind, kind);
         let (local, remote) = (config.local, config.remote);
         let expected = carried(first, kind, config.dialect, local.0, remote.0);
-        assert_eq!(frame.message, expected);
+        assert_same(&frame.message, &expected, "a message changes when it is encoded");
     }
     // 3.7 encodes the entries of a proposal differently from those of a MsgApp. An AppEntries frame
     // turns a proposal into a MsgApp.
@@ -197,14 +205,14 @@ fn survives_encoding(stream: Stream, config: &CodecConfig, etcd: &Outcome, env: 
     }
     let messages = again.frames.iter().map(|frame| &frame.message);
     let (_, stable) = codecs::encode(stream, config, messages);
-    assert_eq!(stable, bytes, "decoded messages encode to the same bytes");
+    assert_same(&stable, &bytes, "decoded messages encode to the same bytes");
 }
 
-fn stays_small(stream: Stream, config: &CodecConfig, bytes: &[u8], env: &Env) {
-    for size in [bytes.len().max(1), 1] {
-        env.check_peak(peak_max(bytes), || {
-            let sizes = std::iter::repeat(size);
-            codecs::decode_into::<Message>(stream, config, bytes, sizes, env.now, drop);
-        });
+/// Checks the memory of `decode`, for the whole stream and for its smallest pieces.
+pub(super) fn stays_small(session: &Session, env: &Env, decode: impl Fn(&Arrival)) {
+    let max = peak_max(&session.bytes);
+    for arrival in session.arrivals.last().into_iter().chain([&Arrival::default()]) {
+        let arrival = Arrival { memory: Memory::default(), ..arrival.clone() };
+        env.check_peak(max, || decode(&arrival));
     }
 }

@@ -1,66 +1,75 @@
 //! The fuzz target for the `tokio_util` codecs.
 //!
-//! The input is that of the stream targets. The first bit of the first byte selects the stream.
-//! Properties:
+//! The input is a [`Session`] of either stream. Properties:
 //!
 //! - However the stream is split, the codecs return the same frames and errors as the decoders.
+//! - With a small budget they may end earlier, with the error for that.
 //! - They encode the same bytes as the encoders.
 
-use super::codecs::{self, Outcome, Stream};
-use super::decode;
+use super::codecs::{self, Memory, Outcome, Stream};
+use super::compare::assert_same;
 use super::env::Env;
-use super::input::Input;
+use super::session::Session;
+use crate::buf::{Pool, PoolConfig};
 use crate::codec::framed::{FramedError, MessageStream, MsgAppV2};
-use crate::codec::{CodecConfig, Frame, Limits, Mode};
-use crate::error::DecodeError;
+use crate::codec::{CodecConfig, Deviations, Frame, Limits, Mode};
+use crate::error::{DecodeError, Fault};
 use crate::raftpb::Message;
 use bytes::BytesMut;
 use tokio_util::codec::{Decoder, Encoder};
 
 pub(super) fn adapters(input: &[u8], env: &Env) {
-    let stream = match input.first().map_or(0, |byte| byte >> 7) {
-        0 => Stream::MsgAppV2,
-        _ => Stream::Message,
-    };
-    let mut input = Input(input);
-    let config = decode::config(&mut input);
-    let cuts = input.sizes();
-    let bytes = input.rest();
+    let session = &Session::read_either(input);
+    let (stream, bytes) = (session.stream(), &session.bytes);
     for mode in [Mode::Strict, Mode::AsEtcd] {
-        let config = CodecConfig { mode, ..config.clone() };
-        let expected = codecs::decode_pieces(stream, &config, bytes, std::iter::empty(), env.now);
-        let cuts = cuts.clone();
+        let config = &CodecConfig { mode, ..session.config.clone() };
+        let expected = &codecs::decode_pieces(stream, config, bytes, std::iter::empty(), env.now);
         match stream {
-            Stream::MsgAppV2 => compare(MsgAppV2::new, stream, &config, bytes, cuts, &expected),
-            Stream::Message => compare(MessageStream::new, stream, &config, bytes, cuts, &expected),
+            Stream::MsgAppV2 => {
+                compare(MsgAppV2::with_pool, MsgAppV2::deviations_at_end, session, config, expected)
+            }
+            Stream::Message => compare(
+                MessageStream::with_pool,
+                MessageStream::deviations_at_end,
+                session,
+                config,
+                expected,
+            ),
         }
     }
 }
 
 fn compare<C>(
-    codec: impl Fn(CodecConfig) -> C,
-    stream: Stream,
+    codec: impl Fn(CodecConfig, Pool) -> C,
+    deviations_at_end: impl Fn(&C) -> Deviations,
+    session: &Session,
     config: &CodecConfig,
-    bytes: &[u8],
-    cuts: impl Iterator<Item = usize>,
     expected: &Outcome,
 ) where
     C: Decoder<Item = Frame<Message>, Error = FramedError>,
     C: for<'a> Encoder<&'a Message, Error = FramedError>,
 {
-    let (frames, end) = decode_with(&mut codec(config.clone()), bytes, cuts);
-    assert_eq!(frames, expected.frames);
-    assert_eq!(end.err(), expected.end.err());
+    let arrival = &session.arrivals[0];
+    let Memory { block_bytes, spare_bytes } = arrival.memory;
+    let mut pool = PoolConfig { block_bytes, ..PoolConfig::default() };
+    pool.budget_bytes = spare_bytes.map_or(pool.budget_bytes, |spare| block_bytes + spare);
+    let mut decoder = codec(config.clone(), Pool::new(pool));
+    let (frames, end) = decode_with(&mut decoder, &session.bytes, arrival.sizes.iter().copied());
+    if spare_bytes.is_some() && end.is_err_and(|error| error.fault() == Fault::Local) {
+        return assert!(expected.frames.starts_with(&frames), "the decoder returns other frames");
+    }
+    assert_same(&frames, &expected.frames, "the decoder returns other frames");
+    assert_eq!(end.map(|()| deviations_at_end(&decoder)), expected.end);
 
     let config = CodecConfig { mode: Mode::AsEtcd, limits: Limits::default(), ..config.clone() };
     let messages = frames.iter().map(|frame| &frame.message);
-    let (_, queued) = codecs::encode(stream, &config, messages.clone());
-    let mut codec = codec(config);
+    let (_, queued) = codecs::encode(session.stream(), &config, messages.clone());
+    let mut codec = codec(config, Pool::default());
     let mut buffer = BytesMut::new();
     for message in messages {
         assert!(codec.encode(message, &mut buffer).is_ok());
     }
-    assert_eq!(buffer, queued);
+    assert_same(&&buffer[..], &&queued[..], "the encoder writes other bytes");
 }
 
 /// Acts as `Framed` on a socket that is read in pieces and then closed.

@@ -1,37 +1,46 @@
 //! The fuzz target for the stream of groups.
 //!
-//! The input is the header of the other stream targets, followed by the stream. Properties:
+//! The input is a [`Session`]. Properties:
 //!
 //! - The frames, their groups and the end do not depend on how the stream is split.
 //! - The frames cover the stream without gaps. An error lies after the last frame.
+//! - The naive decoder returns the same frames, groups and end.
 //! - The decoded messages can be encoded, and decode to the same messages of the same groups.
-//! - Memory stays below [`peak_max`].
+//! - Memory stays below [`peak_max`](super::decode::peak_max).
 
 use super::carried::{may_become_too_deep, written};
 use super::codecs;
-use super::decode::{config, peak_max};
+use super::compare::{self, assert_same};
+use super::decode::stays_small;
 use super::env::Env;
-use super::input::Input;
+use super::session::{Arrival, Check, Format, Session};
 use crate::GroupId;
 use crate::buf::WriteQueue;
-use crate::codec::{CodecConfig, Frame, FrameKind, Limits, groups};
+use crate::codec::{CodecConfig, Deviations, Frame, FrameKind, Limits, groups};
 use crate::error::{DecodeError, EncodeErrorKind};
-use crate::raftpb::{Message, MessageType};
+use crate::raftpb::{Message, MessageType, RaftMessage};
 use bytes::Buf;
-use std::iter::{empty, repeat};
+use std::iter::empty;
+use std::time::Instant;
 
 type Decoded = (Vec<(GroupId, Frame<Message>)>, Result<(), DecodeError>);
 
 pub(super) fn stream(input: &[u8], env: &Env) {
-    let mut input = Input(input);
-    let config = config(&mut input);
-    let cuts = input.sizes();
-    let bytes = input.rest();
-
-    let whole = decode(&config, bytes, empty(), env);
-    assert_eq!(whole, decode(&config, bytes, repeat(1), env), "whole, and byte by byte");
-    assert_eq!(whole, decode(&config, bytes, cuts, env), "whole, and in pieces");
-    let (frames, end) = whole;
+    let session = &Session::read(Format::Groups, input);
+    let (config, bytes) = (&session.config, &session.bytes);
+    let (frames, end) = decode(config, bytes, empty(), env);
+    let ours = frames.iter().map(|(group, frame)| (*group, frame));
+    compare::with_naive(session, config, ours, end.map(|()| Deviations::default()));
+    for arrival in &session.arrivals {
+        const WHAT: &str = "the result depends on how the stream arrives";
+        let mut frames = frames.iter();
+        let take = &mut |group, frame| assert_same(&Some(&(group, frame)), &frames.next(), WHAT);
+        assert_eq!(
+            (decode_into(config, bytes, arrival, env.now, take), frames.len()),
+            (end, 0),
+            "{WHAT}"
+        );
+    }
     let mut offset = 0;
     for (_, frame) in &frames {
         assert_eq!(frame.offset, offset, "frames have no gaps");
@@ -41,14 +50,19 @@ pub(super) fn stream(input: &[u8], env: &Env) {
         Ok(()) => assert_eq!(offset, bytes.len() as u64, "the whole stream is decoded"),
         Err(error) => assert!((offset..=bytes.len() as u64).contains(&error.offset), "{error}"),
     }
-    for size in [bytes.len().max(1), 1] {
-        env.check_peak(peak_max(bytes), || {
-            assert_eq!(decode_into(&config, bytes, repeat(size), env, |_, _| {}), end);
+    if session.gets(Check::Memory) {
+        stays_small(session, env, |arrival| {
+            assert_eq!(
+                decode_into::<Message>(config, bytes, arrival, env.now, &mut |_, _| {}),
+                end
+            );
         });
     }
-    let unlimited = CodecConfig { limits: Limits::default(), ..config };
-    for (group, frame) in frames.iter().filter(|it| !may_become_too_deep(&it.1.message)) {
-        survives_encoding(&unlimited, *group, frame, env);
+    if session.gets(Check::Encoding) {
+        let unlimited = CodecConfig { limits: Limits::default(), ..config.clone() };
+        for (group, frame) in frames.iter().filter(|it| !may_become_too_deep(&it.1.message)) {
+            survives_encoding(&unlimited, *group, frame, env);
+        }
     }
 }
 
@@ -59,25 +73,28 @@ pub(super) fn decode(
     sizes: impl Iterator<Item = usize>,
     env: &Env,
 ) -> Decoded {
-    let mut frames = Vec::new();
-    let end = decode_into(config, bytes, sizes, env, |group, frame| frames.push((group, frame)));
+    let (arrival, mut frames) = (Arrival::new(sizes, bytes.len()), Vec::new());
+    let end = decode_into(config, bytes, &arrival, env.now, &mut |group, frame| {
+        frames.push((group, frame))
+    });
     (frames, end)
 }
 
-fn decode_into(
+pub(super) fn decode_into<M: RaftMessage>(
     config: &CodecConfig,
     bytes: &[u8],
-    sizes: impl Iterator<Item = usize>,
-    env: &Env,
-    mut take: impl FnMut(GroupId, Frame<Message>),
+    arrival: &Arrival,
+    now: Instant,
+    take: &mut dyn FnMut(GroupId, Frame<M>),
 ) -> Result<(), DecodeError> {
     let mut decoder = groups::Decoder::new(config.clone());
-    let (mut received, fed) = codecs::feed(bytes, sizes, env.now, decoder.needed(), |received| {
-        while let Some(frame) = decoder.decode(received)? {
-            take(decoder.group(), frame);
-        }
-        Ok(decoder.needed())
-    });
+    let (mut received, fed) =
+        codecs::feed(bytes, arrival, now, decoder.needed(), &mut |received| {
+            while let Some(frame) = decoder.decode(received)? {
+                take(decoder.group(), frame);
+            }
+            Ok(decoder.needed())
+        });
     let end = decoder.finish(&received);
     if let Err(error) = fed {
         let again = decoder.decode(&mut received).map(drop);

@@ -1,15 +1,17 @@
-//! A simple codec for both streams, which fuzzers and property tests compare with the real one.
+//! A simple codec for the streams, which fuzzers and property tests compare with the real one.
 //!
 //! It follows the wire format literally, uses prost for the messages, and behaves as etcd does.
 
 use super::codecs::Stream;
-use crate::MemberId;
-use crate::codec::{CodecConfig, FrameKind, Limits, Mode};
+use super::session::{ETCD_2_TERM, Format};
+use crate::codec::{CodecConfig, Deviations, Frame, FrameKind, Limits, Mode};
 use crate::raftpb::{
     ConfChange, ConfChangeSingle, ConfChangeV2, ConfState, Dialect, Entry, HardState, Message,
     MessageType, Snapshot, SnapshotMetadata, plain,
 };
+use crate::{GroupId, MemberId};
 use prost::Message as _;
+use std::ops::Range;
 
 /// The state of a `msgappv2` stream: term and index.
 pub type State = (u64, u64);
@@ -119,24 +121,93 @@ pub fn decode(
     local: u64,
     remote: u64,
 ) -> (Vec<(FrameKind, Message)>, End) {
-    let mut reader = StreamReader { rest: bytes };
-    let mut state = (0, 0);
-    let mut frames = Vec::new();
+    let config =
+        CodecConfig { limits: *limits, ..CodecConfig::new(MemberId(local), MemberId(remote)) };
+    let Decoded { frames, end, .. } = frames(stream.into(), &config, bytes);
+    (frames.into_iter().map(|(_, frame)| (frame.kind, frame.message)).collect(), end)
+}
+
+/// What the naive decoder found in a stream.
+pub(super) struct Decoded {
+    pub(super) frames: Vec<(GroupId, Frame<Message>)>,
+    pub(super) end: End,
+    /// The offsets of the last field that was read. If the stream is malformed, this field is.
+    pub(super) last_field: Range<u64>,
+}
+
+/// Decodes a whole stream, and reports deviations in either mode. Without groups, the group is 0.
+pub(super) fn frames(format: Format, config: &CodecConfig, bytes: &[u8]) -> Decoded {
+    let (limits, local, remote) = (&config.limits, config.local.0, config.remote.0);
+    let mut reader = StreamReader { rest: bytes, last_field: bytes };
+    let (mut state, mut offset) = ((0, 0), 0);
+    let mut frames = Vec::with_capacity(8);
     while !reader.rest.is_empty() {
-        let frame = match stream {
-            Stream::MsgAppV2 => reader.msgappv2(&mut state, limits, local, remote),
-            Stream::Message => reader.message(limits).map(|message| (FrameKind::Message, message)),
+        let mut group = GroupId(0);
+        let read = match format {
+            Format::MsgAppV2 => reader.msgappv2(state, limits, local, remote),
+            Format::Message => reader.message(limits).map(|message| (FrameKind::Message, message)),
+            Format::Groups => reader.groups(&mut group, limits),
+            Format::Etcd2 => reader.etcd_2(limits, local, remote),
         };
-        match frame {
-            Ok(frame) => frames.push(frame),
-            Err(end) => return (frames, end),
+        let (kind, message) = match read {
+            Ok(read) => read,
+            Err(end) => {
+                let [start, stop] =
+                    [reader.last_field, reader.rest].map(|rest| (bytes.len() - rest.len()) as u64);
+                return Decoded { frames, end, last_field: start..stop };
+            }
+        };
+        let len = (bytes.len() - reader.rest.len()) as u64 - offset;
+        let frame =
+            Frame { kind, offset, len, deviations: deviations(format, kind, &message), message };
+        (state, offset) = (state_after(state, &frame), offset + len);
+        frames.push((group, frame));
+    }
+    Decoded { frames, end: End::Clean, last_field: offset..offset }
+}
+
+/// Returns the state of a `msgappv2` stream after `frame`.
+pub(super) fn state_after(state: State, frame: &Frame<Message>) -> State {
+    let Message { term, index, ref entries, .. } = frame.message;
+    match frame.kind {
+        FrameKind::AppEntries => (state.0, state.1.wrapping_add(entries.len() as u64)),
+        FrameKind::MsgApp => (term, entries.last().map_or(index, |entry| entry.index)),
+        FrameKind::LinkHeartbeat | FrameKind::Message => state,
+    }
+}
+
+fn deviations(format: Format, kind: FrameKind, message: &Message) -> Deviations {
+    let mut found = Deviations::default();
+    if matches!(kind, FrameKind::LinkHeartbeat | FrameKind::Message) {
+        return found;
+    }
+    if message.message_type != MessageType::APP {
+        found.add(Deviations::NOT_MSG_APP);
+    }
+    // In etcd 2 the first entry sets the index. If it has the index 0, it should have had 1.
+    let mut index =
+        if (format, message.index) == (Format::Etcd2, u64::MAX) { 0 } else { message.index };
+    for entry in &message.entries {
+        index = index.wrapping_add(1);
+        if index == 0 {
+            found.add(Deviations::INDEX_WRAP);
+        }
+        if entry.index != index {
+            found.add(Deviations::ENTRY_INDEX);
+        }
+        if entry.term != message.term && kind == FrameKind::AppEntries {
+            found.add(Deviations::ENTRY_TERM);
         }
     }
-    (frames, End::Clean)
+    found
 }
+
+type Read = Result<(FrameKind, Message), End>;
 
 struct StreamReader<'a> {
     rest: &'a [u8],
+    /// The stream from the start of the last field that was read.
+    last_field: &'a [u8],
 }
 
 impl<'a> StreamReader<'a> {
@@ -146,13 +217,25 @@ impl<'a> StreamReader<'a> {
             let between = self.rest.is_empty();
             return Err(if between { End::BetweenFields } else { End::InsideField });
         };
-        self.rest = rest;
+        (self.last_field, self.rest) = (self.rest, rest);
         Ok(taken)
     }
 
     fn number(&mut self) -> Result<u64, End> {
-        let bytes = self.take(8)?;
-        Ok(bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
+        Ok(u64::from_be_bytes(self.take(8)?.try_into().expect("8 bytes")))
+    }
+
+    fn varint(&mut self) -> Result<u64, End> {
+        let (start, mut number) = (self.rest, 0);
+        for position in 0..10 {
+            let byte = self.take(1)?[0];
+            self.last_field = start;
+            number |= u128::from(byte & 0x7f) << (7 * position);
+            if byte < 0x80 {
+                return u64::try_from(number).map_err(|_| End::Malformed);
+            }
+        }
+        Err(End::Malformed)
     }
 
     fn message(&mut self, limits: &Limits) -> Result<Message, End> {
@@ -168,60 +251,100 @@ impl<'a> StreamReader<'a> {
         Ok(message)
     }
 
-    fn msgappv2(
+    /// Reads `count` entries of a frame whose other fields take `fixed_bytes`.
+    fn entries(
         &mut self,
-        state: &mut State,
+        count: u64,
+        fixed_bytes: u128,
         limits: &Limits,
-        local: u64,
-        remote: u64,
-    ) -> Result<(FrameKind, Message), End> {
-        match self.take(1)?[0] {
-            0 => {
-                let message_type = MessageType::HEARTBEAT;
-                Ok((FrameKind::LinkHeartbeat, Message { message_type, ..Message::default() }))
+    ) -> Result<Vec<Entry>, End> {
+        let mut frame_bytes = fixed_bytes + 8 * u128::from(count);
+        let mut entries = Vec::new();
+        for _ in 0..count {
+            let length = self.number()?;
+            frame_bytes += u128::from(length);
+            if length > limits.entry_bytes_max || frame_bytes > u128::from(limits.frame_bytes_max) {
+                return Err(End::Malformed);
             }
+            let entry = plain::Entry::decode(self.take(length)?);
+            entries.push(entry.map_err(|error| malformed(&error))?.into());
+        }
+        Ok(entries)
+    }
+
+    /// Reads a count of entries, whose lengths must fit into a frame together with `fixed_bytes`.
+    fn count(&mut self, fixed_bytes: u128, limits: &Limits) -> Result<u64, End> {
+        let count = self.number()?;
+        let fits = fixed_bytes + 8 * u128::from(count) <= u128::from(limits.frame_bytes_max);
+        if fits && count <= limits.entries_max { Ok(count) } else { Err(End::Malformed) }
+    }
+
+    fn msgappv2(&mut self, state: State, limits: &Limits, to: u64, from: u64) -> Read {
+        match self.take(1)?[0] {
+            0 => Ok(link_heartbeat()),
             1 => {
-                let count = self.number()?;
-                // A frame has a kind, a count, a length for each entry, and a commit index.
-                let mut frame_bytes = 17 + 8 * u128::from(count);
-                if frame_bytes > u128::from(limits.frame_bytes_max) || count > limits.entries_max {
-                    return Err(End::Malformed);
+                // The kind, the count and the commit index take 17 bytes.
+                let count = self.count(17, limits)?;
+                Ok(append(state, to, from, self.entries(count, 17, limits)?, self.number()?))
+            }
+            2 => Ok((FrameKind::MsgApp, self.message(limits)?)),
+            _ => Err(End::Malformed),
+        }
+    }
+
+    fn groups(&mut self, group: &mut GroupId, limits: &Limits) -> Read {
+        match self.take(1)?[0] {
+            0 => Ok(link_heartbeat()),
+            1 => {
+                group.0 = self.varint()?;
+                let (from, to) = (self.varint()?, self.varint()?);
+                let state = (self.varint()?, self.varint()?);
+                match self.rest {
+                    [] | [1, ..] => self.msgappv2(state, limits, to, from),
+                    _ => self.take(1).and(Err(End::Malformed)),
                 }
-                let mut entries = Vec::new();
-                for _ in 0..count {
-                    let length = self.number()?;
-                    frame_bytes += u128::from(length);
-                    if length > limits.entry_bytes_max
-                        || frame_bytes > u128::from(limits.frame_bytes_max)
-                    {
-                        return Err(End::Malformed);
-                    }
-                    let entry = plain::Entry::decode(self.take(length)?);
-                    entries.push(entry.map_err(|error| malformed(&error))?.into());
-                }
-                let message = Message {
-                    message_type: MessageType::APP,
-                    to: MemberId(local),
-                    from: MemberId(remote),
-                    term: state.0,
-                    log_term: state.0,
-                    index: state.1,
-                    entries: entries.into(),
-                    commit: self.number()?,
-                    ..Message::default()
-                };
-                state.1 = state.1.wrapping_add(count);
-                Ok((FrameKind::AppEntries, message))
             }
             2 => {
-                let message = self.message(limits)?;
-                let last = message.entries.last();
-                *state = (message.term, last.map_or(message.index, |entry| entry.index));
-                Ok((FrameKind::MsgApp, message))
+                group.0 = self.varint()?;
+                Ok((FrameKind::Message, self.message(limits)?))
             }
             _ => Err(End::Malformed),
         }
     }
+
+    fn etcd_2(&mut self, limits: &Limits, to: u64, from: u64) -> Read {
+        // A link heartbeat passes any limit, so the 8 bytes of the count matter only with an entry.
+        let count = self.count(0, limits)?;
+        let entries = self.entries(count, 8, limits)?;
+        let Some(first) = entries.first() else { return Ok(link_heartbeat()) };
+        Ok(append((ETCD_2_TERM, first.index.wrapping_sub(1)), to, from, entries, 0))
+    }
+}
+
+fn link_heartbeat() -> (FrameKind, Message) {
+    let message_type = MessageType::HEARTBEAT;
+    (FrameKind::LinkHeartbeat, Message { message_type, ..Message::default() })
+}
+
+fn append(
+    (term, index): State,
+    to: u64,
+    from: u64,
+    entries: Vec<Entry>,
+    commit: u64,
+) -> (FrameKind, Message) {
+    let message = Message {
+        message_type: MessageType::APP,
+        to: MemberId(to),
+        from: MemberId(from),
+        term,
+        log_term: term,
+        index,
+        entries: entries.into(),
+        commit,
+        ..Message::default()
+    };
+    (FrameKind::AppEntries, message)
 }
 
 /// Counts the entries of `message`, at all depths.

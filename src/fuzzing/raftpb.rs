@@ -1,6 +1,6 @@
 //! Fuzz targets for single raftpb messages, compared with the code that prost generates.
 //!
-//! The input is the message. `raftpb_others` has one byte before it that selects the type.
+//! The input is the message, or a recipe for one. `raftpb_others` has one byte before it that selects the type.
 //! Properties:
 //!
 //! - We and prost accept the same bytes and decode the same message, except for [`may_differ`].
@@ -9,15 +9,16 @@
 //!   two levels. If those exceed the limit, prost must refuse the encoding too.
 
 use super::carried::written;
+use super::choices::Choices;
 use super::env::Env;
-use super::input::Input;
-use super::naive;
+use super::{naive, protobuf};
 use crate::error::{DecodeError, DecodeErrorKind};
 use crate::raftpb::{
     ConfChange, ConfChangeV2, ConfState, Dialect, Entry, HardState, Message, MessageType, Snapshot,
     Wire, plain,
 };
 use bytes::Bytes;
+use std::borrow::Cow;
 use std::fmt::Debug;
 
 /// Returns whether we and prost may differ.
@@ -86,7 +87,16 @@ fn same<T: Clone>(message: &T, _dialect: Dialect) -> T {
     message.clone()
 }
 
+/// Returns a raw input as it is, and for a recipe a message of this schema.
+fn bytes_of<'a>(input: &'a [u8], schema: &[protobuf::Type]) -> Cow<'a, [u8]> {
+    match Choices::of(input) {
+        Some(mut choices) => protobuf::message(&mut choices, schema, 4).into(),
+        None => input.into(),
+    }
+}
+
 pub(super) fn message(input: &[u8], _env: &Env) {
+    let input = &bytes_of(input, &protobuf::MESSAGE);
     compare::<Message, plain::Message>(input, naive::plain_message, written);
 }
 
@@ -97,13 +107,17 @@ pub(super) fn entry(input: &[u8], _env: &Env) {
         let of = if bare { MessageType::PROP } else { MessageType::APP };
         naive::plain_entry(entry, dialect, of)
     };
-    compare::<Entry, plain::Entry>(input, plain, same);
+    compare::<Entry, plain::Entry>(&bytes_of(input, protobuf::ENTRY), plain, same);
 }
 
 pub(super) fn others(input: &[u8], _env: &Env) {
-    let mut input = Input(input);
-    let which = input.byte() % 5;
-    let rest = input.rest();
+    use protobuf::{CONF_CHANGE, CONF_CHANGE_V2, CONF_STATE, HARD_STATE, SNAPSHOT};
+    let recipe = Choices::of(input);
+    let mut choices = recipe.clone().unwrap_or(Choices(input));
+    let which = choices.below(5);
+    let schema = [SNAPSHOT, CONF_STATE, HARD_STATE, CONF_CHANGE, CONF_CHANGE_V2][which];
+    let generated = recipe.map(|_| protobuf::message(&mut choices, schema, 4));
+    let rest = generated.as_deref().unwrap_or(choices.0);
     match which {
         0 => compare::<Snapshot, plain::Snapshot>(rest, naive::plain_snapshot, same),
         1 => compare::<ConfState, plain::ConfState>(rest, naive::plain_conf_state, same),

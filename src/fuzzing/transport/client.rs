@@ -1,7 +1,8 @@
 //! The client's side of a connection.
 //!
 //! For `stream_receive`, the input is choices (stream and framing, dialect, mode and groups,
-//! limits, and the sizes of pieces), followed by the body of a response. Properties:
+//! limits, and the sizes of pieces), followed by the body of a response. Or it is the recipe of a
+//! [`Session`]. Properties:
 //!
 //! - Messages and end do not depend on how the body is split.
 //! - They are those that the decoder returns for the payload that the naive parser finds.
@@ -22,10 +23,12 @@ use super::{
 };
 use crate::codec::{CodecConfig, Limits, Mode};
 use crate::fuzzing::codecs::{self, Outcome, Stream};
+use crate::fuzzing::compare::assert_same;
 use crate::fuzzing::env::Env;
 use crate::fuzzing::http::naive::{self, Decoded};
 use crate::fuzzing::input::Input;
-use crate::fuzzing::{decode, groups};
+use crate::fuzzing::session::{Arrival, Check, Format, Session};
+use crate::fuzzing::{Choices, decode, groups, http};
 use crate::http::{BodyError, BodyErrorKind, HeadLimits, ResponseHead};
 use crate::raftpb::{Message, MessageType, RaftMessage};
 use crate::transport::{
@@ -129,13 +132,36 @@ impl Case {
         let choice = input.byte();
         let has_groups = choice >= WITH_GROUPS;
         let mode = if choice & 1 == 0 { Mode::Strict } else { Mode::AsEtcd };
-        let mut limits = input.limits();
-        // The transport rejects larger limits.
+        let codec = CodecConfig { dialect, mode, limits: input.limits(), ..CodecConfig::default() };
+        Self::new(stream, framing, &codec, has_groups)
+    }
+
+    /// Returns the case and the body for a session.
+    fn generate(session: &Session, choices: &mut Choices<'_>) -> (Self, Vec<u8>) {
+        let payload = &session.bytes;
+        let mode = choices.pick(&[Mode::Strict, Mode::AsEtcd]);
+        let (framing, body) = match choices.below(8) {
+            0..6 => (Framing::Chunked, http::session::chunked(choices, payload)),
+            6 => (Framing::UntilClose, payload.clone()),
+            _ => (
+                Framing::Length(
+                    (payload.len() as u64 + 1).saturating_sub(choices.pick(&[1, 0, 2])),
+                ),
+                payload.clone(),
+            ),
+        };
+        let codec = CodecConfig { mode, ..session.config.clone() };
+        (Self::new(session.stream(), framing, &codec, session.format == Format::Groups), body)
+    }
+
+    fn new(stream: Stream, framing: Framing, codec: &CodecConfig, has_groups: bool) -> Self {
+        let mut limits = codec.limits;
+        // The transport rejects larger limits, and one that a link heartbeat would exceed.
         let max = Limits::ETCD_BYTES_MAX;
         limits.entry_bytes_max = limits.entry_bytes_max.min(max);
         limits.frame_bytes_max = limits.frame_bytes_max.min(max);
-        limits.message_bytes_max = limits.message_bytes_max.min(max);
-        let codec = CodecConfig { dialect, mode, limits, ..CodecConfig::new(ME, PEER) };
+        limits.message_bytes_max = limits.message_bytes_max.clamp(64, max);
+        let codec = CodecConfig { limits, local: ME, remote: PEER, ..codec.clone() };
         Self { stream, framing, codec, has_groups }
     }
 
@@ -246,23 +272,39 @@ fn peak_max(bytes: &[u8]) -> usize {
 }
 
 pub(in crate::fuzzing) fn stream_receive(input: &[u8], env: &Env) {
-    let mut input = Input(input);
-    let case = Case::read(&mut input);
-    let cuts = input.sizes();
-    let body = input.rest();
+    let (case, body, cuts, is_thorough) = match Choices::of(input) {
+        Some(choices) => {
+            let session = Session::from_choices(choices.0);
+            // The session may use up the recipe, so the body reads it backwards.
+            let backwards = Vec::from_iter(choices.0.iter().rev().copied());
+            let (case, body) = Case::generate(&session, &mut Choices(&backwards));
+            let head_bytes = case.framing.head(case.has_groups).len();
+            let cuts = [&[head_bytes], &session.arrivals[0].sizes[..]].concat();
+            (case, body, cuts, session.gets(Check::Memory) && session.bytes.len() <= 64 << 10)
+        }
+        None => {
+            let mut input = Input(input);
+            let case = Case::read(&mut input);
+            let len = case.framing.head(case.has_groups).len() + input.0.len();
+            let cuts = Arrival::new(input.sizes(), len).sizes;
+            (case, input.rest().to_vec(), cuts, true)
+        }
+    };
+    let (body, cuts) = (&body[..], cuts.into_iter());
 
     let (messages, end, has_rest) = case.expected(body, env);
-    for sizes in
-        [sizes_of(std::iter::empty()), sizes_of(std::iter::repeat(1)), sizes_of(cuts.clone())]
-    {
+    let all =
+        [sizes_of(cuts.clone()), sizes_of(std::iter::empty()), sizes_of(std::iter::repeat(1))];
+    for sizes in all.into_iter().take(if is_thorough { 3 } else { 1 }) {
         let (found, found_end) = case.receive(body, sizes, false);
-        assert_eq!(found, messages, "{:?}", case.framing);
+        assert_same(&found, &messages, format_args!("other messages arrive, {:?}", case.framing));
         let saw_rest = has_rest && found_end == format!("{:?}", ConnectionError::UnexpectedBytes);
         assert!(found_end == end || saw_rest, "{found_end}, {end} was expected");
     }
-
-    for sizes in [sizes_of(std::iter::empty()), sizes_of(cuts)] {
-        env.check_peak(peak_max(body), || drop(case.receive(body, sizes, true)));
+    if is_thorough {
+        for sizes in [sizes_of(std::iter::empty()), sizes_of(cuts)] {
+            env.check_peak(peak_max(body), || drop(case.receive(body, sizes, true)));
+        }
     }
 }
 
