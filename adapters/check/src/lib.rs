@@ -47,6 +47,7 @@
 //! ```
 //!
 //! With the feature `proptest`, `cases()` is a strategy for the same cases.
+//! With the feature `sessions`, a `Session` gives your type the slightly damaged streams of raftwire's own fuzz targets.
 //!
 //! # Features
 //!
@@ -54,6 +55,7 @@
 //! |---|---|
 //! | `allocations` (default) | [`check`]. It sets the global allocator, to count the allocations of the calling thread |
 //! | `proptest` | `cases` |
+//! | `sessions` | `Session` |
 //!
 //! A program has only one global allocator. If your tests set one, call [`check`] in a test binary of its own. In a
 //! fuzz target, use `default-features = false`.
@@ -71,6 +73,8 @@ mod model;
 #[cfg(feature = "allocations")]
 mod report;
 mod round_trip;
+#[cfg(feature = "sessions")]
+mod session;
 
 pub use case::Case;
 #[cfg(feature = "proptest")]
@@ -78,3 +82,5 @@ pub use case::cases;
 pub use failure::Failure;
 #[cfg(feature = "allocations")]
 pub use report::{Report, check};
+#[cfg(feature = "sessions")]
+pub use session::Session;

@@ -6,7 +6,7 @@ use raftwire::buf::{Charge, VecPool};
 use raftwire::raftpb::{
     Entry, EntryRef, EntryType, Head, Message, MessageType, Parts, RaftMessage, Snapshot,
 };
-use raftwire_check::{Case, cases, check};
+use raftwire_check::{Case, Session, cases, check};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
@@ -157,6 +157,24 @@ fn the_generator_gives_each_type_that_members_send() {
     assert!(messages.iter().all(|message| !message.head().is_link_heartbeat()));
     let long = Case::from_bytes(&[0, 0, 0, 0, 0, 0, 0, 0, 0xff]).messages::<Message>().next();
     assert_eq!(long.map(|message| message.entries.len()), Some(600));
+}
+
+/// Decodes seeded sessions, and returns how many messages they have.
+fn decode_sessions<M: RaftMessage>() -> usize {
+    let session = |seed| Session::from_bytes(&raftwire::fuzzing::Choices::recipe(seed)[1..]);
+    (0..1000).map(|seed| session(seed).decode::<M>().len()).sum()
+}
+
+#[test]
+fn correct_types_decode_sessions() {
+    assert!(decode_sessions::<eraftpb::Message>() > 1000);
+    assert!(decode_sessions::<Own<NO_FLAW>>() > 1000);
+}
+
+#[test]
+#[should_panic(expected = "differs from that of raftwire's `Message`")]
+fn a_session_shows_a_wrong_field() {
+    decode_sessions::<Own<NARROWS_COMMIT>>();
 }
 
 proptest::proptest! {
