@@ -17,7 +17,7 @@
 //! - The payload survives being split into other chunks.
 //! - Nothing is allocated.
 //!
-//! An input can also be a recipe for [`session`].
+//! An input can also be a recipe for `session.rs`.
 
 pub mod naive;
 pub(super) mod session;

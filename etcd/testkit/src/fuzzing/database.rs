@@ -1,11 +1,14 @@
 //! The fuzz target of the database.
 
+mod session;
+
 use crate::{Disk, FaultDisk};
-use raftwire::fuzzing::Env;
+use raftwire::fuzzing::{Choices, Env};
 use raftwire_bolt::{Batch, Database, Error, Options, Snapshot};
 use std::collections::BTreeMap;
 use std::path::Path;
 
+const PATH: &str = "/db";
 const PAGE_BYTES: usize = 1024;
 /// The size of the choices before the pages.
 const CHOICES: usize = 2;
@@ -20,6 +23,9 @@ type Items = BTreeMap<(Vec<u8>, Vec<u8>), Vec<u8>>;
 /// Reading must not allocate more than a multiple of the input. A file that passes all checks must
 /// stay valid, and have the expected content.
 pub(super) fn open(input: &[u8], env: &Env) {
+    if let Some(choices) = Choices::of(input) {
+        return generated(choices, env);
+    }
     let Some((&[choice, root], pages)) = input.split_first_chunk::<CHOICES>() else { return };
     let page_count = 2 + pages.len() / PAGE_BYTES;
     let mut file = vec![0; 2 * PAGE_BYTES];
@@ -33,11 +39,24 @@ pub(super) fn open(input: &[u8], env: &Env) {
             page[..8].copy_from_slice(&(id as u64).to_le_bytes());
         }
     }
+    check(&file, None, env);
+}
 
+/// The file of a recipe must have exactly the items that were written, unless it is damaged.
+fn generated(mut choices: Choices<'_>, env: &Env) {
+    let (mut file, items) = session::write(&mut choices);
+    let flaws = choices.below(3);
+    for _ in 0..flaws {
+        session::damage(&mut choices, &mut file);
+    }
+    check(&file, (flaws == 0).then_some(&items), env);
+}
+
+fn check(file: &[u8], expected: Option<&Items>, env: &Env) {
     let disk = FaultDisk::new(0);
-    let path = Path::new("/db");
+    let path = Path::new(PATH);
     for is_nested in [true, false] {
-        disk.put(path, &file);
+        disk.put(path, file);
         let mut options = Options::default();
         options.is_nested = is_nested;
         options.cache_bytes = 8 * PAGE_BYTES;
@@ -52,8 +71,11 @@ pub(super) fn open(input: &[u8], env: &Env) {
         // The map copies all items, which may be empty.
         let peak_max = 32 * file.len() + (100 << 10);
         assert!(peak <= peak_max, "{peak} bytes allocated, {peak_max} expected at most");
+        if expected.is_some() {
+            assert_eq!(read.as_ref().map(|(items, _)| items), expected);
+        }
         if let Some((items, database)) = read {
-            change(&database, items, is_nested);
+            change(&database, items, is_nested || expected.is_some());
         }
     }
 }
@@ -108,6 +130,11 @@ fn write_meta(page: &mut [u8], numbers: &[u64; 5]) {
     for (index, number) in numbers.iter().enumerate() {
         page[32 + 8 * index..][..8].copy_from_slice(&number.to_le_bytes());
     }
+    put_checksum(page);
+}
+
+/// Gives a meta page the checksum of its content.
+fn put_checksum(page: &mut [u8]) {
     let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
     let checksum = page[16..72].iter().fold(0xcbf2_9ce4_8422_2325, step);
     page[72..80].copy_from_slice(&checksum.to_le_bytes());

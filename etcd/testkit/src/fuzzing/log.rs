@@ -1,12 +1,14 @@
 //! The fuzz target of the log's reader.
 //!
 //! A fuzzer cannot find valid CRCs. So half of the inputs describe records, from which the target
-//! builds segments and then damages them.
+//! builds segments and then damages them. An input can also be a recipe for a member's whole history.
+
+mod session;
 
 use super::{put_bytes, put_number};
 use crate::FaultDisk;
 use crate::wal::{DIR, append, fault_disk, options, origin, shared};
-use raftwire::fuzzing::Env;
+use raftwire::fuzzing::{Choices, Env};
 use raftwire::raftpb::{Entry, HardState, Wire};
 use raftwire_storage::wal::{
     Record, RecordKind, Replay, SegmentName, SnapshotRecord, Wal, WalError, WalReader,
@@ -26,6 +28,9 @@ const SEGMENTS_MAX: usize = 3;
 /// opening it again must give the same state without another repair. A new log with the same
 /// records must also give this state.
 pub(super) fn read(input: &[u8], env: &Env) {
+    if let Some(choices) = Choices::of(input) {
+        return generated(choices, env);
+    }
     let (mode, rest) = split(input);
     let segments = if mode % 2 == 0 { cut(rest) } else { build(rest) };
     let disk = FaultDisk::new(0);
@@ -33,16 +38,32 @@ pub(super) fn read(input: &[u8], env: &Env) {
         let name = SegmentName { sequence, index: sequence };
         disk.put(&Path::new(DIR).join(name.to_string()), segment);
     }
+    check(&disk, env);
+}
 
+/// The log of a recipe must give exactly the state that was written.
+fn generated(mut choices: Choices<'_>, env: &Env) {
+    let session::Session { disk, from, entries, state } = session::write(&mut choices);
+    let replay = open(&disk.copy(), &from).expect("the log is valid");
+    assert_eq!((replay.entries, replay.hard_state, replay.repaired), (entries, state, None));
+    for _ in 0..choices.below(3) {
+        session::damage(&mut choices, &disk);
+    }
+    check(&disk, env);
+}
+
+fn check(disk: &FaultDisk, env: &Env) {
+    let bytes: usize =
+        disk.files().iter().filter_map(|path| Some(disk.contents(path)?.len())).sum();
     let mut records = Vec::new();
-    let peak = (env.peak_of)(&mut || records = records_of(&disk));
+    let peak = (env.peak_of)(&mut || records = records_of(disk));
     // This covers the segments, and 100 bytes for each record of at least 8 bytes, in a list that
     // doubles its size.
-    let peak_max = 48 * segments.iter().map(Vec::len).sum::<usize>() + (16 << 10);
+    let peak_max = 48 * bytes + (16 << 10);
     assert!(peak <= peak_max, "{peak} bytes allocated, {peak_max} expected at most");
 
     let origin = origin();
-    let usable = usable_snapshots(&disk, Path::new(DIR)).unwrap_or_default();
+    let usable = usable_snapshots(disk, Path::new(DIR)).unwrap_or_default();
     for from in usable.iter().chain([&origin]) {
         // Opening a log changes the disk.
         let disk = disk.copy();

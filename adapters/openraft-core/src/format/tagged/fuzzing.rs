@@ -5,12 +5,16 @@
 //! - Nothing panics in any style. The input bounds the memory, and a decoded value has a bounded depth.
 //! - `STRICT` decodes the same value as `Serde`, or fails.
 //! - A decoded value passes the check, and arrives unchanged over the network and from a store.
+//!
+//! An input can also be a recipe for a command. That command must arrive unchanged too, and is then damaged.
+
+mod session;
 
 use super::read::read_as;
-use super::{DEPTH_MAX, JSON_SCALARS, write};
+use super::{DEPTH_MAX, JSON_SCALARS, STORED_DEPTH_MAX, write, write_within};
 use crate::format::{Format, Serde, Strict};
 use bytes::Bytes;
-use raftwire::fuzzing::{Body, Env};
+use raftwire::fuzzing::{Body, Choices, Env};
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;
 
@@ -69,7 +73,28 @@ fn present<'a, D: Deserializer<'a>>(reader: D) -> Result<Option<Option<u32>>, D:
     Deserialize::deserialize(reader).map(Some)
 }
 
+/// Checks the command of a recipe, and returns a raw input that differs slightly from it.
+fn generate(mut choices: Choices<'_>) -> Vec<u8> {
+    let style = choices.byte();
+    let command = session::command(&mut choices);
+    survives_encoding(&command);
+    let mut bytes = match choices.one_in(2).then(|| serde_json::to_value(&command)) {
+        Some(Ok(mut value)) => {
+            session::change(&mut choices, &mut value);
+            write_within(&value, STORED_DEPTH_MAX)
+        }
+        _ => write_within(&command, STORED_DEPTH_MAX),
+    }
+    .expect("a store allows this depth");
+    if choices.one_in(2) {
+        choices.damage(&mut bytes);
+    }
+    [vec![style], bytes].concat()
+}
+
 fn decode(input: &[u8], env: &Env) {
+    let generated = Choices::of(input).map(generate);
+    let input = generated.as_deref().unwrap_or(input);
     let (style, bytes) = input.split_first().unwrap_or((&0, &[]));
     // `JSON_SCALARS` is the highest flag.
     let style = style % (2 * JSON_SCALARS);
