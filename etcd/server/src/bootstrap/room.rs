@@ -45,17 +45,18 @@ impl Room {
         sleep(pause).await;
         let (wal, snap) = (wal_dir(config), snap_dir(config));
         let begin = Instant::now();
+        let has_probes = !config.ports.listen_metrics_urls.is_empty();
         loop {
             let is_late = begin.elapsed() + pause >= PAUSE_MAX;
-            if is_late && config.ports.listen_metrics_urls.is_empty() {
-                return Err(io::Error::other("a longer wait needs --listen-metrics-urls"));
-            }
             // A small disk may never have room for another segment, and the member may not need one for long.
-            let for_log = if is_late { 0 } else { SEGMENT_BYTES };
+            let for_log = if is_late && has_probes { 0 } else { SEGMENT_BYTES };
             if config.world.free_bytes(&wal)? >= for_log + COMMIT_BYTES
                 && config.world.free_bytes(&snap)? >= COMMIT_BYTES
             {
                 break;
+            }
+            if is_late && !has_probes {
+                return Err(io::Error::other("a longer wait needs --listen-metrics-urls"));
             }
             sleep(PERIOD).await;
         }

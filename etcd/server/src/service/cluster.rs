@@ -47,7 +47,13 @@ impl Cluster {
             let cluster = self.member.cluster();
             let max =
                 cluster.change_rules().learners_max.unwrap_or(self.member.config.learners_max);
-            if cluster.members().iter().filter(|member| member.is_learner).count() >= max {
+            let members = cluster.members();
+            // A client that repeats this call must learn that its first attempt has added the learner.
+            let mut taken = members.iter().flat_map(|member| &member.peer_urls);
+            if taken.any(|text| text.parse().is_ok_and(|url: PeerUrl| urls.contains(&url))) {
+                return Err(Error::UrlsExist);
+            }
+            if members.iter().filter(|member| member.is_learner).count() >= max {
                 return Err(Error::TooManyLearners);
             }
         }

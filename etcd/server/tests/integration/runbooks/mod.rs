@@ -152,6 +152,8 @@ fn a_full_file_system() {
     mount.stdout.take().unwrap().read_exact(&mut [0]).expect("a tmpfs can be mounted");
     let disk = format!("/proc/{}/root{}", mount.id(), disk.display());
     hosts[0].set("ETCD_DATA_DIR", format!("{disk}/data"));
+    // Without this port, the member would wait for room only for 16 s.
+    hosts[0].set("ETCD_LISTEN_METRICS_URLS", "http://127.0.0.1:0");
     start(&mut hosts, OURS);
     let [host] = &mut hosts;
     let fill = |host: &mut Host, count: usize| {

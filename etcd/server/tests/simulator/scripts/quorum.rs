@@ -127,6 +127,7 @@ fn only_a_learner_that_has_caught_up_is_promoted() {
         sleep(ms(6000)).await;
         let second = add_member(client, 5, true).await;
         assert_refused(second, "etcdserver: too many learner members in cluster");
+        assert_refused(add_member(client, 4, true).await, "Peer URLs already exists");
         let promoted: MembersResponse = client.call(PROMOTE, &voter).await.unwrap();
         assert!(promoted.members.iter().all(|member| !member.is_learner));
         let absent = add_member(client, 5, true).await.unwrap();
