@@ -6,9 +6,10 @@ use crate::scene::{Event, Files, Kind, Scene};
 /// Gets a scene, a difference in it, and the runs of etcd.
 type Covers = fn(&Scene, &Difference, &[Figures]) -> bool;
 
-const WANTED: [(&str, Covers); 4] = [
+const WANTED: [(&str, Covers); 5] = [
     ("a renewal asks a quorum", renewal_asks_quorum),
     ("a leader whose log hangs ends the watches that ask for a leader", hung_leader_ends_watches),
+    ("a stream that is silent for 5 s ends", silent_stream_ends),
     ("a damaged member answers no call until it is mended", damaged_member_refuses),
     ("a damaged member without peers stays down", damaged_member_is_alone),
 ];
@@ -59,6 +60,23 @@ fn hung_leader_ends_watches(
         && scene.members > 1
         && scene.load.watches_require_leader
         && scene.events.iter().any(hangs)
+}
+
+/// Covers the writes that a follower has forwarded before it misses its leader, which takes at most 2 s.
+fn silent_stream_ends(scene: &Scene, difference: &Difference, _: &[Figures]) -> bool {
+    let (Difference { key, worse, better, .. }, load) = (difference, &scene.load);
+    let forwarded = match key.call.as_str() {
+        "put" => 2000_u64.div_ceil(load.period_ms),
+        "large put" => (2 * load.large_bytes_per_s).div_ceil(load.large_value_bytes),
+        _ => return false,
+    };
+    // TCP repeats a packet ever more rarely, so a cut of 3 s can silence a stream for 5 s.
+    let cuts = |it: &Event| {
+        matches!(it.kind, Kind::Cut(_))
+            && it.length.as_secs() >= 3
+            && may_use(key, it.member.max(1))
+    };
+    key.measure == Measure::Failed && *worse <= better + forwarded && scene.events.iter().any(cuts)
 }
 
 fn damaged_member_refuses(
