@@ -85,9 +85,11 @@ fn damaged_member_refuses(
     _: &[Figures],
 ) -> bool {
     let mut damaged = scene.events.iter().filter(|it| matches!(it.kind, Kind::Damage { .. }));
+    // The member keeps its vote, and so does not mend itself, while a second event holds another voter.
+    let held = scene.events.get(1).map(|it| it.length).unwrap_or_default();
     // A failed call waits until a later one succeeds. So the limit on the wait also limits the failures.
-    let is_short =
-        key.measure == Measure::Longest && u128::from(*worse) < scene.patience().as_millis() / 2;
+    let is_short = key.measure == Measure::Longest
+        && u128::from(*worse) < (held + scene.patience() / 2).as_millis();
     (key.measure == Measure::Failed || is_short) && damaged.any(|event| may_use(key, event.member))
 }
 
