@@ -36,7 +36,7 @@ static CURRENT: Mutex<Vec<u8>> = Mutex::new(Vec::new());
 
 /// Lets a panic also print its session, if the target `name` decodes sessions.
 pub fn print_failures(name: &'static str) {
-    // The hook of libFuzzer never returns. Taking it restores that of the standard library.
+    // libFuzzer's panic hook never returns. Removing that hook restores the standard library's hook.
     drop(panic::take_hook());
     let print_panic = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {

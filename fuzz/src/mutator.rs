@@ -27,7 +27,7 @@ pub fn mutate(
     let mut random = fastrand::Rng::with_seed(seed.into());
     let is_replaced = match Choices::of(&data[..size]) {
         Some(_) => random.u8(..if has_sessions { 2 } else { 4 }) == 0,
-        // A raw stream gets all checks, also byte by byte. The longer it is, the fewer turns it gets.
+        // Raw inputs run all checks, which is slow. So a longer raw input is more often replaced with a recipe.
         None => has_sessions && random.usize(..size + 64) >= 16,
     };
     if is_replaced {
@@ -37,7 +37,7 @@ pub fn mutate(
         return size;
     }
     let size = fuzzer_mutate(data, size, max_size);
-    // Large sessions reach more branches, so they fill the corpus. If their mutations stayed large, they would take all the time.
+    // Choose the session's size again. The corpus has mostly large sessions, which would slow the fuzzer down.
     if has_sessions && let Some([Choices::MARK, cost @ ..]) = data.get_mut(..=Session::COST_BYTES) {
         random.fill(cost);
     }

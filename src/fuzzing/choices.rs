@@ -101,7 +101,7 @@ impl<'a> Choices<'a> {
                 let power = 1_usize << self.below(max.max(1).ilog2() as usize + 1);
                 match kind {
                     12 | 13 => power + self.below(3) - 1,
-                    // With a prefix, this length may reach the border.
+                    // Stay slightly below the power of two, so that the length plus a header may equal it.
                     14 => power.saturating_sub(self.below(48)),
                     _ => power + self.below(power),
                 }

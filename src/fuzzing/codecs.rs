@@ -151,7 +151,7 @@ pub(super) const BLOCK_BYTES: usize = 4 << 10;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Memory {
     pub(super) block_bytes: usize,
-    /// If set, other streams leave only this much of the budget, until the decoder waits for more.
+    /// If set, only this many bytes of the memory budget are free. The rest is freed when the decoder waits for memory.
     pub(super) spare_bytes: Option<usize>,
 }
 

@@ -52,7 +52,7 @@ pub(super) fn with_naive<'a>(
             format_args!("frame {position} differs from that of the naive decoder"),
         );
     }
-    // The fields of protobuf lie within that of the frame. An error in any other field points to its start.
+    // A protobuf error may point anywhere inside the frame's last field. Other errors must point to that field's start.
     let is_in_place = our_end.is_err_and(|error| match (error.kind, error.field) {
         (Kind::FrameKind(_), _) => error.offset == last_field.start,
         (Kind::Limit { .. }, field) if field != "Message.entries" => {

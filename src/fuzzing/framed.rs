@@ -3,7 +3,7 @@
 //! The input is a [`Session`] of either stream. Properties:
 //!
 //! - However the stream is split, the codecs return the same frames and errors as the decoders.
-//! - With a small budget they may end earlier, with the error for that.
+//! - With a small memory budget, the frames may end earlier, with an error about the budget.
 //! - They encode the same bytes as the encoders.
 
 use super::codecs::{self, Memory, Outcome, Stream};

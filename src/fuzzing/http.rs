@@ -250,7 +250,7 @@ fn steps(
     }
 }
 
-/// Checks that the shortcuts of the transport agree with the steps.
+/// Checks that the transport's fast paths give the same result as decoding step by step.
 #[cfg(feature = "net")]
 fn check_shortcuts(body: &Body, raw: &[u8]) {
     let (mut fast, mut slow) = (body.clone(), body.clone());

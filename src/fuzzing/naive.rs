@@ -131,7 +131,7 @@ pub fn decode(
 pub(super) struct Decoded {
     pub(super) frames: Vec<(GroupId, Frame<Message>)>,
     pub(super) end: End,
-    /// The offsets of the last field that was read. If the stream is malformed, this field is.
+    /// The offsets of the last field that was read. In a malformed stream, the error is in this field.
     pub(super) last_field: Range<u64>,
 }
 
@@ -313,7 +313,7 @@ impl<'a> StreamReader<'a> {
     }
 
     fn etcd_2(&mut self, limits: &Limits, to: u64, from: u64) -> Read {
-        // A link heartbeat passes any limit, so the 8 bytes of the count matter only with an entry.
+        // Limits do not apply to link heartbeats. So the count's 8 bytes are checked only if the frame has entries.
         let count = self.count(0, limits)?;
         let entries = self.entries(count, 8, limits)?;
         let Some(first) = entries.first() else { return Ok(link_heartbeat()) };

@@ -92,7 +92,7 @@ impl<'a> Essence<'a> {
     }
 }
 
-/// A message that knows only some types of messages and entries, as that of raft-rs does.
+/// A `RaftMessage` that rejects unknown message types and entry types, like the one in raft-rs.
 pub(super) struct Picky(Head, Vec<Entry>);
 
 impl RaftMessage for Picky {

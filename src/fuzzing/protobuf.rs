@@ -181,7 +181,7 @@ pub(super) fn extreme_message(choices: &mut Choices<'_>) -> Vec<u8> {
     }
 }
 
-/// Returns a number that a careless comparison could take for `value`.
+/// Returns a number that is similar to `value`. A faulty comparison might treat the two as equal.
 pub(super) fn miss(choices: &mut Choices<'_>, value: u64) -> u64 {
     match choices.below(8) {
         0..3 => value.wrapping_add_signed(choices.pick(&[1, -1, 1, -1, 2, -8, 8, -128])),

@@ -176,7 +176,7 @@ impl Session {
     }
 }
 
-/// Returns limits that the stream just meets or just exceeds. Each varies by itself.
+/// Returns limits that the stream just meets or just exceeds. Each limit is chosen independently.
 fn limits(choices: &mut Choices<'_>, written: &Written) -> Limits {
     let mut limits = Limits::default();
     for _ in 0..choices.pick(&[0, 0, 0, 0, 1, 1, 1, 2]) {
@@ -186,7 +186,7 @@ fn limits(choices: &mut Choices<'_>, written: &Written) -> Limits {
             4 => (&mut limits.message_bytes_max, &written.message_sizes),
             _ => (&mut limits.entries_max, &written.counts),
         };
-        // With the largest size, all frames before that one pass.
+        // If the limit is near the largest size, the decoder accepts all frames before the largest one.
         let largest = sizes.iter().copied().max().unwrap_or_default();
         *limit = match choices.below(8) {
             0..5 => choices.near(largest),

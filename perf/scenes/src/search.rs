@@ -17,7 +17,7 @@ use crate::{Options, Result, joined, lock, wanted};
 ///
 /// A figure that is bad in half of all runs of both programs causes a false report once in 4,096 scenes.
 const RUNS: usize = 6;
-/// So many runs of a scene share the machine with other scenes. Later ones have it alone.
+/// How many runs of a scene may overlap with other scenes. During later runs, no other scene runs.
 const SHARED_RUNS: usize = 2;
 const ATTEMPTS_MAX: usize = 3;
 const NAMESPACES: [&str; 6] =

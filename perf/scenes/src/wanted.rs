@@ -30,7 +30,7 @@ fn renewal_asks_quorum(scene: &Scene, difference: &Difference, etcd: &[Figures])
         let key = Key { measure, client: client.into(), call: "read".into() };
         etcd.iter().filter_map(|it| Some(it.0.get(&key)?.0)).max()
     };
-    // A read may also wait for its own member's disk. Only a wait that the leader shares is one for the quorum.
+    // A read may also wait for its own member's disk. So count its wait only as far as reads at the leader wait too.
     let read = |measure| {
         [&key.client, "m0"].iter().filter_map(|it| read_at(it, measure)).min().unwrap_or(0)
     };
@@ -85,7 +85,7 @@ fn damaged_member_refuses(
     _: &[Figures],
 ) -> bool {
     let mut damaged = scene.events.iter().filter(|it| matches!(it.kind, Kind::Damage { .. }));
-    // The member keeps its vote, and so does not mend itself, while a second event holds another voter.
+    // While a second event makes another voter unavailable, the damaged member keeps voting and cannot mend itself.
     let held = scene.events.get(1).map(|it| it.length).unwrap_or_default();
     // A failed call waits until a later one succeeds. So the limit on the wait also limits the failures.
     let is_short = key.measure == Measure::Longest

@@ -11,7 +11,7 @@ use crate::fuzzing::naive::State;
 use crate::fuzzing::protobuf::{self, EMPTY_SNAPSHOT, Field, MESSAGE, miss, put_varint};
 use crate::raftpb::{Dialect, Entry};
 
-/// In what way a session is large.
+/// Which part of a session is large.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scale {
     /// Some payloads have about this many bytes.
@@ -25,7 +25,7 @@ pub(super) enum Scale {
 }
 
 impl Scale {
-    /// Returns the scale for a choice of 16 bits. The more time a scale takes, the rarer it is.
+    /// Maps a 16-bit number to a `Scale`. Scales that are slow to check are chosen less often.
     pub(super) fn of(choice: usize) -> Self {
         match choice {
             0..42_000 => Self::Payloads(128 << (choice % 2)),
@@ -59,7 +59,7 @@ pub(super) struct Written {
     pub(super) counts: Vec<u64>,
 }
 
-/// What is wrong or unusual in a frame. A flaw that the frame has no place for does nothing.
+/// What is wrong or unusual in a frame. A flaw is ignored if it does not apply to this kind of frame.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Flaw {
     None,
@@ -91,7 +91,7 @@ pub(super) struct Writer<'a> {
     /// The states before and after the last AppEntries frame with entries.
     earlier: [State; 2],
     flaw: Flaw,
-    /// How many more payloads may have the size of the scale.
+    /// How many more large payloads the session may have.
     large_left: usize,
     out: Written,
 }
@@ -205,7 +205,7 @@ impl<'a> Writer<'a> {
         };
     }
 
-    /// Returns an index that the next few entries are likely to take across a border.
+    /// Returns an index just below a boundary, so that the next few entries are likely to cross that boundary.
     fn index(&mut self) -> u64 {
         self.choices.number().saturating_sub(self.choices.below(6) as u64)
     }
@@ -302,7 +302,7 @@ impl<'a> Writer<'a> {
         fields
     }
 
-    /// Returns the next entries. Their number is one of `counts`, or once in `times` that of the scale.
+    /// Returns the next entries. Their number comes from `counts`, or from the `Scale` with a chance of 1 in `times`.
     fn entries(&mut self, counts: &[usize], times: usize) -> Vec<Vec<u8>> {
         let count = match self.scale {
             Scale::Entries(border) if self.choices.one_in(times) => {
@@ -325,7 +325,7 @@ impl<'a> Writer<'a> {
         for position in 0..count {
             at.1 = at.1.wrapping_add(1);
             let (is_odd, mut own, mut kind) = (odd == Some(position), at, 0);
-            // The middle of a long list takes no choices.
+            // The entries in the middle of a long list consume no bytes of the recipe.
             if position < 4 || position + 1 == count || is_odd {
                 data = self.payload();
                 kind = self.choices.below(40).saturating_sub(36) as u64;
@@ -380,7 +380,7 @@ impl<'a> Writer<'a> {
     fn around(&mut self, border: usize) -> usize {
         match self.choices.below(8) {
             0..4 => border + 1 - self.choices.below(3),
-            // With its prefixes, a payload of this size may reach the border.
+            // Leave room for headers, so that the payload plus its headers may have exactly `border` bytes.
             4 | 5 => border - self.choices.below(48.min(border / 2)),
             _ => border / 2 + self.choices.below(border),
         }

@@ -275,7 +275,7 @@ pub(in crate::fuzzing) fn stream_receive(input: &[u8], env: &Env) {
     let (case, body, cuts, is_thorough) = match Choices::of(input) {
         Some(choices) => {
             let session = Session::from_choices(choices.0);
-            // The session may use up the recipe, so the body reads it backwards.
+            // The session may consume the whole recipe. So the HTTP body is generated from the reversed recipe.
             let backwards = Vec::from_iter(choices.0.iter().rev().copied());
             let (case, body) = Case::generate(&session, &mut Choices(&backwards));
             let head_bytes = case.framing.head(case.has_groups).len();

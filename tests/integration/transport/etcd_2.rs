@@ -194,7 +194,7 @@ async fn exchanges_messages_with_real_etcd_2() {
             receives("our member", || ours.recorder.messages(), &[first]).await;
             ours.send_all(&[answer_in(term, 2, 1)]);
             etcd.receives(&[answer_in(term, 2, 1)]).await;
-            // The open stream may still be one of an earlier term. etcd 2.0 then posts its appends, and drops most of a burst.
+            // The open stream may belong to an earlier term. etcd 2.0 then sends appends by POST, and drops most of a burst.
             let probe = append_in(term, 10);
             for attempt in 0.. {
                 assert!(attempt < 3000, "etcd does not use the stream");

@@ -98,7 +98,7 @@ async fn simple_token(member: &Member, name: &str) -> Result<String, Error> {
 }
 
 /// Runs bcrypt in turn with others. Work that must wait for its turn gets a low priority, so that a storm of logins
-/// delays only logins. A single login keeps its share of a busy host.
+/// delays only logins. A login that need not wait runs at normal priority.
 async fn compute<T: Send + 'static>(
     member: &Member,
     work: impl FnOnce() -> T + Send + 'static,

@@ -120,7 +120,7 @@ impl Others {
 
     /// Asks voters for their health.
     ///
-    /// After a `Fit` or `Unknown` voter has answered, an urgent handover waits a quarter of a tick for each further answer.
+    /// If the handover is urgent and a suitable voter has answered, each further wait is limited to a quarter of a tick.
     async fn reports_of(&self, ids: Vec<MemberId>, is_urgent: bool) -> BTreeMap<MemberId, Report> {
         let mut asked: FuturesUnordered<_> = ids.into_iter().map(|id| self.report(id)).collect();
         let (mut reports, mut patience) = (BTreeMap::new(), Duration::MAX);

@@ -29,7 +29,7 @@ struct Seen {
     calls: Vec<Bytes>,
 }
 
-/// Returns the body of each request, and may note what it has seen.
+/// A handler that echoes the body of each request. It can also record the requests.
 struct Echo<'a>(Option<&'a Mutex<Seen>>);
 
 impl Echo<'_> {

@@ -9,7 +9,7 @@ use std::path::Path;
 /// The offset of the seal in a meta page.
 const SEAL_AT: usize = 80;
 
-/// Returns a file and its items. Long keys make a tree of several levels from few items.
+/// Returns a database file and its items. The keys are long, so that few items are enough for a deep tree.
 pub(super) fn write(choices: &mut Choices<'_>) -> (Vec<u8>, Items) {
     let (disk, mut options, mut items) = (FaultDisk::new(0), Options::default(), Items::new());
     options.page_bytes = PAGE_BYTES.try_into().expect("a page is small");

@@ -174,7 +174,7 @@ impl Session {
             self.evict();
         }
         for field in fields {
-            // The oldest match shows whether the server has evicted too much.
+            // Use the oldest matching table entry. The request then fails if the server has evicted that entry too early.
             let known = self.table.iter().rposition(|known| known[0] == field[0]);
             let index = known.map_or(0, |at| FIRST_DYNAMIC_INDEX + at);
             if known.is_some_and(|at| self.table[at] == *field) {

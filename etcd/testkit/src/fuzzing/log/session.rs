@@ -62,7 +62,7 @@ pub(super) fn write(choices: &mut Choices<'_>) -> Session {
     Session { disk, from, entries, state }
 }
 
-/// Returns a step for a term or an index. All steps of a session together cannot overflow.
+/// Returns an increment for a term or an index. The sum of all increments in a session cannot overflow.
 fn distance(choices: &mut Choices<'_>) -> u64 {
     choices.number().clamp(1, 1 << 58)
 }

@@ -9,7 +9,7 @@ const LEVELS: usize = 2;
 
 /// Returns a command. Some are nested about as deeply as the format allows.
 pub(super) fn command(choices: &mut Choices<'_>) -> Command {
-    // Each wrapper takes a map, a list and a `Some`, which are 9 quarters of a level.
+    // Each wrapper adds a map, a list and a `Some`. Together they count as 2.25 levels of nesting.
     let wrappers = if choices.one_in(32) { DEPTH_MAX * 4 / 9 + 2 - choices.below(6) } else { 0 };
     (0..wrappers).fold(shallow(choices, LEVELS), |inner, _| Command::Many(vec![Some(inner)]))
 }
