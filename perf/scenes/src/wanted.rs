@@ -35,9 +35,14 @@ fn renewal_asks_quorum(scene: &Scene, difference: &Difference, etcd: &[Figures])
         [&key.client, "m0"].iter().filter_map(|it| read_at(it, measure)).min().unwrap_or(0)
     };
     match key.measure {
-        // The client renews after a third of the lease's time.
         Measure::LostLeases => {
-            Measure::Longest.tolerated(read(Measure::Longest)) > scene.load.lease_seconds * 2000 / 3
+            // The client renews after a third of the lease's time.
+            let left_ms = scene.load.lease_seconds * 2000 / 3;
+            // A busy link delays etcd's reads too, but must not cost a lease.
+            let has_fault = scene.has(|it| {
+                !matches!(it, Kind::Burst { .. } | Kind::Join { .. } | Kind::Replace { .. })
+            });
+            has_fault && read(Measure::Longest) > left_ms
         }
         _ if key.call != "renewal" => false,
         Measure::Usual => {
@@ -122,18 +127,25 @@ mod tests {
     }
 
     #[test]
-    fn a_stall_excuses_a_lost_lease_only_without_a_quorum() {
+    fn a_lost_lease_is_wanted_only_if_a_fault_takes_the_quorum_for_long() {
         let lost = worse(&[failing("m1", "lease", 1)], &[failing("m1", "lease", 0)]);
-        let is_wanted = |at_leader, at_follower| {
+        let is_wanted = |kind, at_leader, at_follower| {
+            let mut scene = Scene::draw(0);
+            scene.events = vec![Event { kind, ..scene.events[0] }];
+            scene.load.lease_seconds = 5;
             let reads = [("m0", at_leader), ("m1", at_follower)].map(|(client, ms)| {
                 (
                     Key { measure: Measure::Longest, client: client.into(), call: "read".into() },
                     (ms, String::new()),
                 )
             });
-            renewal_asks_quorum(&Scene::draw(0), &lost[1], &[Figures(reads.into())])
+            renewal_asks_quorum(&scene, &lost[1], &[Figures(reads.into())])
         };
-        assert!(is_wanted(15_000, 15_000) && !is_wanted(50, 15_000) && !is_wanted(15_000, 1500));
+        let stall = Kind::Stall(Files::Log);
+        assert!(is_wanted(stall, 15_000, 15_000));
+        assert!(!is_wanted(stall, 50, 15_000) && !is_wanted(stall, 15_000, 1500));
+        assert!(!is_wanted(Kind::Restart { is_killed: true }, 3000, 3000));
+        assert!(!is_wanted(Kind::Burst { puts: 32, bytes: 1 << 20 }, 15_000, 15_000));
     }
 
     #[test]
