@@ -521,3 +521,26 @@ fn the_leader_knows_the_revision_that_a_far_follower_has_answered() {
         });
     });
 }
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_far_follower_forwards_many_large_writes_in_one_round_trip() {
+    run_seeds(2, |_| {
+        let (latency, window_bytes, value_bytes_max) = (ms(70), 4 << 20, 100_000);
+        let plan = Plan { latency, window_bytes, value_bytes_max, ..Plan::quiet(3) };
+        with_cluster(plan, async |cluster| {
+            let (follower, mut writes) = (roles(cluster).1[0].number, Vec::new());
+            for _ in 0..40 {
+                let mut client = Client::at(cluster, follower);
+                writes.push(spawn_local(async move {
+                    let put = plain_put("large", vec![7; value_bytes_max]);
+                    within(ms(1500), "to write", must_succeed(&mut client, "KV/Put", put)).await;
+                }));
+                sleep(ms(20)).await;
+            }
+            for write in writes {
+                write.await.unwrap();
+            }
+        });
+    });
+}
