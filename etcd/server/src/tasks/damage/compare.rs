@@ -26,6 +26,8 @@ const WHOLE_PERIOD: Duration = Duration::from_secs(3600);
 const WHOLE_RETRY_MAX: Duration = Duration::from_secs(300);
 /// How long a member may take to read its whole database.
 const WHOLE_TIME_MAX: Duration = Duration::from_secs(120);
+/// A member of etcd answers no call while it hashes its database. With more data than this, its clients would notice that.
+const ETCD_HASH_BYTES_MAX: u64 = 8 << 20;
 
 /// Returns when the majority has outvoted this member twice in a row. Returns the revision that differs.
 pub(super) async fn until_outvoted(member: &Member, others: &Others) -> i64 {
@@ -80,9 +82,11 @@ async fn tally_running(member: &Member, others: &Others, revision: i64) -> Optio
 
 /// Compares hashes of the whole databases. That is due if etcd wrote this member's file last, if other members run
 /// etcd, or if the running hashes differ without a majority.
+///
+/// With much data, only that last reason justifies a pause of etcd. Otherwise the comparison waits until no member runs etcd.
 async fn compare_whole(member: &Member, others: &Others, tie: &Notify) -> i64 {
     let (mut findings, mut is_due) = (Findings::default(), !member.store().is_verified());
-    let mut retry = PERIOD;
+    let (mut retry, mut has_tie) = (PERIOD, false);
     loop {
         // During the pause, the others reach this revision.
         let revision = member.store().revision();
@@ -92,7 +96,12 @@ async fn compare_whole(member: &Member, others: &Others, tie: &Notify) -> i64 {
         is_due |= has(Running::Lacking);
         // A member that does not answer may be one of etcd.
         let must_retry = !is_due && has(Running::Unknown);
-        if is_due && let Some((tally, is_complete)) = tally_whole(member, others, revision).await {
+        let may_pause_etcd = (has(Running::Lacking) || has(Running::Unknown))
+            && member.store().file_size().1 > ETCD_HASH_BYTES_MAX;
+        if is_due
+            && (has_tie || !may_pause_etcd)
+            && let Some((tally, is_complete)) = tally_whole(member, others, revision).await
+        {
             if findings.add(member, revision, &tally) {
                 return revision;
             }
@@ -100,10 +109,12 @@ async fn compare_whole(member: &Member, others: &Others, tie: &Notify) -> i64 {
                 continue;
             }
             is_due = !tally.has_majority && !is_complete;
+            has_tie &= is_due;
         }
         let pause = if is_due || must_retry { retry } else { WHOLE_PERIOD };
         retry = if pause == retry { (2 * retry).min(WHOLE_RETRY_MAX) } else { PERIOD };
-        is_due |= timeout(pause, tie.notified()).await.is_ok();
+        has_tie |= timeout(pause, tie.notified()).await.is_ok();
+        is_due |= has_tie;
     }
 }
 
