@@ -1,20 +1,38 @@
 //! Writes and reads on any node.
 
-use crate::RaftTypes;
 use crate::wire::Ten;
+use crate::{RaftTypes, release};
+use futures_util::StreamExt;
 use openraft::async_runtime::WatchReceiver;
-use openraft::errors::{ClientWriteError, RaftError};
+use openraft::errors::{ClientWriteError, Fatal, RaftError};
 use openraft::raft::ClientWriteResponse;
 use openraft::storage::RaftStateMachine;
 use openraft::type_config::alias::LogIdOf;
 use openraft::{LogIdOptionExt, Raft, ReadPolicy};
 use raftwire_openraft_core::BoxError;
-use raftwire_openraft_core::internal::{BoxFuture, Local, NotWritten};
+use raftwire_openraft_core::internal::{Answers, BoxFuture, Local, NotWritten, Written};
 
 raftwire_openraft_core::define_forwarder!(Ten);
 
 /// The raft of this node.
 pub(crate) struct Own<C: RaftTypes, S: RaftStateMachine<C>>(pub(crate) Raft<C, S>);
+
+impl<C: RaftTypes, S: RaftStateMachine<C>> Own<C, S> {
+    fn check_running(&self) -> Result<(), NotWritten> {
+        match &self.0.metrics().borrow_watched().running_state {
+            Ok(()) => Ok(()),
+            Err(error) => Err(NotWritten::Refused(error.to_string())),
+        }
+    }
+}
+
+fn not_written<C: RaftTypes>(error: ClientWriteError<C>) -> NotWritten {
+    match error {
+        // Once the entry is in the log, the error is `LogEntryDiscarded`.
+        ClientWriteError::ForwardToLeader(error) => NotWritten::Refused(error.to_string()),
+        error => NotWritten::Unknown(error.to_string()),
+    }
+}
 
 impl<C: RaftTypes, S: RaftStateMachine<C>> Local<Ten<C>, C::R> for Own<C, S> {
     fn current_leader(&self) -> Option<C::NodeId> {
@@ -34,18 +52,38 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Local<Ten<C>, C::R> for Own<C, S> {
         })
     }
 
-    fn write(&self, command: C::D) -> BoxFuture<'_, Result<(LogIdOf<C>, C::R), NotWritten>> {
+    fn write(&self, command: C::D) -> BoxFuture<'_, Written<LogIdOf<C>, C::R>> {
         Box::pin(async move {
-            if let Err(error) = &self.0.metrics().borrow_watched().running_state {
-                return Err(NotWritten::Refused(error.to_string()));
-            }
+            self.check_running()?;
             match self.0.client_write(command).await {
                 Ok(ClientWriteResponse { log_id, data, .. }) => Ok((log_id, data)),
-                // Once the entry is in the log, the error is `LogEntryDiscarded`.
-                Err(RaftError::APIError(ClientWriteError::ForwardToLeader(error))) => {
-                    Err(NotWritten::Refused(error.to_string()))
-                }
+                Err(RaftError::APIError(error)) => Err(not_written(error)),
                 Err(error) => Err(NotWritten::Unknown(error.to_string())),
+            }
+        })
+    }
+
+    fn write_all<'a>(
+        &'a self,
+        commands: Vec<C::D>,
+        answer: Answers<'a, LogIdOf<C>, C::R>,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let (mut left, stopped) =
+                (commands.len(), |it: Fatal<C>| NotWritten::Unknown(it.to_string()));
+            let all = async {
+                self.check_running()?;
+                let mut results = release::write_many(&self.0, commands).await.map_err(stopped)?;
+                while left > 0 {
+                    let result =
+                        results.next().await.unwrap_or(Err(Fatal::Stopped)).map_err(stopped)?;
+                    answer(result.map(|it| (it.log_id, it.response)).map_err(not_written));
+                    left -= 1;
+                }
+                Ok::<_, NotWritten>(())
+            };
+            if let Err(error) = all.await {
+                (0..left).for_each(|_| answer(Err(error.clone())));
             }
         })
     }

@@ -21,6 +21,7 @@ impl Host {
         let commands = Coder {
             write: None,
             check: None,
+            is_bytes: true,
             encode: |command: &C::D| Ok(command.as_ref().clone()),
             decode: |bytes| Ok(bytes.into()),
         };

@@ -152,6 +152,7 @@ impl<I: NodeId, N: Node> MembershipParts for Membership<I, N> {
 
 impl<M: RaftMembership + OwnType> MembershipParts for M {
     const CODER: Option<Coder<Members<M>>> = Some(Coder {
+        is_bytes: false,
         encode: |members| M::Format::encode(&members.membership),
         decode: |bytes| M::Format::decode(bytes).map(Members::new),
         write: None,

@@ -3,7 +3,11 @@
 use crate::bounds::{CommittedLeaderParts, RaftTypes};
 use crate::own::{EntryParts, Members, MembershipParts};
 use crate::wire::Ten;
-use openraft::raft::{AppendEntriesRequest, AppendError, ConflictHint, VoteRequest};
+use futures_util::stream::BoxStream;
+use openraft::errors::Fatal;
+use openraft::raft::{
+    AppendEntriesRequest, AppendError, ConflictHint, VoteRequest, WriteOption, WriteResult,
+};
 pub(crate) use openraft::raft::{AppendResult, AppendResult as AppendResponse};
 use openraft::storage::RaftStateMachine;
 use openraft::type_config::alias::{CommittedLeaderIdOf, LogIdOf, StoredMembershipOf};
@@ -140,4 +144,11 @@ pub(crate) fn read_vote_request<C: RaftTypes>(
     // The alpha's flag names no leader. It may be that of an old transfer, so it must not end the current leader's lease.
     let leadership_transfer_from = codec.read_transfer_vote(message)?;
     Ok(VoteRequest { vote, last_log_id: last, leadership_transfer_from })
+}
+
+pub(crate) async fn write_many<C: RaftTypes, S: RaftStateMachine<C>>(
+    raft: &Raft<C, S>,
+    commands: Vec<C::D>,
+) -> Result<BoxStream<'static, Result<WriteResult<C>, Fatal<C>>>, Fatal<C>> {
+    raft.client_write_many(commands, WriteOption::default()).await
 }

@@ -40,6 +40,8 @@ impl From<Bytes> for Payload {
 }
 
 impl Format<Payload> for Raw {
+    const IS_BYTES: bool = true;
+
     fn encode(payload: &Payload) -> Result<Bytes, BoxError> {
         Ok(payload.0.clone())
     }

@@ -6,7 +6,7 @@ use openraft::impls::OneshotResponder;
 use openraft::raft::ClientWriteResponse;
 use openraft::{LogId, LogIdOptionExt, Raft, ServerState};
 use raftwire_openraft_core::BoxError;
-use raftwire_openraft_core::internal::{BoxFuture, Local, NotWritten};
+use raftwire_openraft_core::internal::{Answers, BoxFuture, Local, NotWritten, Written};
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use tokio::sync::Mutex;
 
@@ -27,6 +27,19 @@ impl<C: RaftTypes> Own<C> {
     pub(crate) fn new(raft: Raft<C>) -> Self {
         Self { raft, rounds_begun: AtomicU64::new(0), last_round: Mutex::new((0, Ok(None))) }
     }
+
+    fn check_leading(&self) -> Result<(), NotWritten> {
+        let is_leading = self.raft.metrics().borrow().state == ServerState::Leader;
+        is_leading
+            .then_some(())
+            .ok_or_else(|| NotWritten::Refused("it is not the leader".to_owned()))
+    }
+}
+
+/// No error shows that a command is in no log. This release also returns `ForwardToLeader` for an entry that it has sent
+/// and then removed from its own log.
+fn unknown(error: impl ToString) -> NotWritten {
+    NotWritten::Unknown(error.to_string())
 }
 
 impl<C: RaftTypes<Responder = OneshotResponder<C>>> Local<Nine<C>, C::R> for Own<C> {
@@ -43,15 +56,34 @@ impl<C: RaftTypes<Responder = OneshotResponder<C>>> Local<Nine<C>, C::R> for Own
         })
     }
 
-    fn write(&self, command: C::D) -> BoxFuture<'_, Result<(LogId<C::NodeId>, C::R), NotWritten>> {
+    fn write(&self, command: C::D) -> BoxFuture<'_, Written<LogId<C::NodeId>, C::R>> {
         Box::pin(async move {
-            if self.raft.metrics().borrow().state != ServerState::Leader {
-                return Err(NotWritten::Refused("it is not the leader".to_owned()));
+            self.check_leading()?;
+            let written = self.raft.client_write(command).await.map_err(unknown)?;
+            Ok((written.log_id, written.data))
+        })
+    }
+
+    fn write_all<'a>(
+        &'a self,
+        commands: Vec<C::D>,
+        answer: Answers<'a, LogId<C::NodeId>, C::R>,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            if let Err(refusal) = self.check_leading() {
+                return commands.iter().for_each(|_| answer(Err(refusal.clone())));
             }
-            // This release also returns `ForwardToLeader` for an entry that it has sent and then removed from its own log.
-            match self.raft.client_write(command).await {
-                Ok(ClientWriteResponse { log_id, data, .. }) => Ok((log_id, data)),
-                Err(error) => Err(NotWritten::Unknown(error.to_string())),
+            let mut receivers = Vec::with_capacity(commands.len());
+            for command in commands {
+                receivers.push(self.raft.client_write_ff(command).await.map_err(unknown));
+            }
+            for receiver in receivers {
+                let written = async {
+                    let written =
+                        receiver?.await.map_err(|_| unknown("raft has dropped the write"))?;
+                    written.map(|it| (it.log_id, it.data)).map_err(unknown)
+                };
+                answer(written.await);
             }
         })
     }

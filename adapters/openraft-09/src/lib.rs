@@ -113,7 +113,7 @@ pub use raftwire::{ClusterId, GroupId, transport};
 #[cfg(feature = "serde")]
 pub use raftwire_openraft_core::Serde;
 pub use raftwire_openraft_core::{
-    BoxError, Error, Format, HostConfig, Method, Prost, Raw, Strict, member_of,
+    BoxError, Error, Format, HostConfig, Method, Packing, Prost, Raw, Strict, member_of,
     raise_glibc_thresholds,
 };
 pub use snapshots::{Chunks, Full, Snapshots};

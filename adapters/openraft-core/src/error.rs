@@ -25,6 +25,11 @@ impl Error {
         Self { text: reason.to_string(), may_have_run: false, is_old_peer: false }
     }
 
+    /// Returns an error of this node, after which the command may still be applied.
+    pub(crate) fn unknown(reason: impl Display) -> Self {
+        Self { may_have_run: true, ..Self::local(reason) }
+    }
+
     /// Returns whether the command may be applied in spite of the error, now or later. For a call: whether the handler may have run.
     ///
     /// If this is false, it is safe to try again.

@@ -97,7 +97,7 @@ impl<R: Release> Flight<R> {
         }
         let (prev, entries) = (append.prev.cloned(), append.entries);
         let empty = Append { entries: &[], ..append };
-        let encoded = target.link.codec.append(message_type, append);
+        let encoded = target.link.encode_append(message_type, append);
         let Encoded { message, count, bytes } =
             encoded.map_err(|it| target.refused(it)).inspect_err(|it| target.warn(it))?;
         if bytes > UNCONFIRMED_BYTES_MAX && !self.is_confirmed && prev.is_some() {

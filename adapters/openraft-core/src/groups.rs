@@ -11,9 +11,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// The leader's side of a forwarder. A request without a command is a read.
+/// The leader's side of a forwarder.
 pub(crate) trait Forwarded: Send + Sync {
-    fn answer(&self, command: Option<Bytes>) -> BoxFuture<'_, Result<Bytes, BoxError>>;
+    /// Answers a call with this name.
+    fn answer(&self, name: &str, request: Bytes) -> BoxFuture<'_, Result<Bytes, BoxError>>;
 }
 
 pub(crate) struct Group {

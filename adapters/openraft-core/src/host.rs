@@ -4,7 +4,8 @@ use crate::config::{HostConfig, adjust};
 use crate::directory::Directory;
 use crate::fallback::Fallback;
 use crate::groups::Groups;
-use crate::wire::forwarded::{Answer, READ, WRITE};
+use crate::wire::forwarded::{Answer, READ, REST, WRITE, WRITES};
+use bytes::Bytes;
 use raftwire::raftpb::Message;
 use raftwire::transport::{
     Call, Cleartext, GroupRouter, PeerUrl, SnapshotLimits, Transport, TransportConfig,
@@ -94,13 +95,16 @@ impl Host {
             runtime.spawn(async move { transport.stop().await });
             return Err(error);
         }
-        for name in [WRITE, READ] {
+        for name in [WRITE, READ, WRITES, REST] {
             let groups = groups.clone();
             transport.answer_calls(name, move |Call { group, request, .. }| {
                 let forwarded = groups.forwarded(group);
                 async move {
                     match forwarded {
-                        Ok(forwarded) => forwarded.answer((name == WRITE).then_some(request)).await,
+                        Ok(forwarded) => forwarded.answer(name, request).await,
+                        // After an empty answer the caller sends each write singly, and then gets the text.
+                        Err(_) if name == WRITES => Ok(Bytes::new()),
+                        Err(text) if name == REST => Err(text.into()),
                         Err(text) => Ok(Answer::refused(text, false).into_bytes()),
                     }
                 }

@@ -16,7 +16,6 @@ mod fallback;
 #[doc(hidden)]
 mod flight;
 mod format;
-#[doc(hidden)]
 mod forwarder;
 #[doc(hidden)]
 mod groups;
@@ -31,6 +30,7 @@ mod method;
 mod pace;
 #[doc(hidden)]
 mod places;
+mod recent;
 #[doc(hidden)]
 mod release;
 #[doc(hidden)]
@@ -54,6 +54,7 @@ pub use error::Error;
 #[cfg(feature = "serde")]
 pub use format::Serde;
 pub use format::{BoxError, Format, Prost, Raw, Strict};
+pub use forwarder::Packing;
 pub use id::member_of;
 pub use method::Method;
 
@@ -62,10 +63,10 @@ pub use method::Method;
 pub mod internal {
     pub use crate::calls::{Call, Calls, REQUESTS_MAX};
     pub use crate::flight::{Answered, Flight, Sent};
-    pub use crate::format::Coder;
     #[cfg(feature = "__fuzzing")]
     pub use crate::format::TARGETS;
-    pub use crate::forwarder::{Forwarder, Local, NotWritten};
+    pub use crate::format::{Coder, RoundTrip};
+    pub use crate::forwarder::{Answers, Forwarder, Local, NotWritten, Written};
     pub use crate::groups::BoxFuture;
     pub use crate::host::Host;
     pub use crate::id::{NodeId, member_id};

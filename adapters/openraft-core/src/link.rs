@@ -5,6 +5,7 @@ use crate::format::BoxError;
 use crate::groups::Group;
 use crate::host::Host;
 use crate::places::{Place, Places};
+use crate::recent::Recent;
 use crate::release::Release;
 use crate::replica::{Replica, Route};
 use crate::straggler::KEPT_ENTRIES_MIN;
@@ -36,6 +37,7 @@ pub struct Link<R: Release> {
     pub codec: Codec<R>,
     pub(crate) replica: OnceLock<Replica<R>>,
     places: Places,
+    pub(crate) recent: Mutex<Recent<R>>,
     pub(crate) is_served: AtomicBool,
     /// Whether the log keeps enough entries for a straggler.
     pub(crate) may_defer: AtomicBool,
@@ -62,6 +64,7 @@ impl<R: Release> Link<R> {
             codec,
             replica: OnceLock::new(),
             places: Places::new(),
+            recent: Mutex::new(Recent::new()),
             is_served: AtomicBool::new(false),
             may_defer: AtomicBool::new(false),
             commits: Mutex::default(),

@@ -322,9 +322,17 @@ macro_rules! define_forwarder {
                 self
             }
 
+            /// Lets commands that wait together share one entry while this node leads. `None` ends that. It holds for all clones.
+            ///
+            /// **All nodes must be able to apply a pack before you call this.** The commands of a pack have the same log id.
+            pub fn set_packing(&self, packing: Option<$crate::Packing<C::D, C::R>>) {
+                self.inner.set_packing(packing);
+            }
+
             /// Commits a command, and returns the response of the leader's state machine. This node may apply the command later.
             ///
             /// The command is sent again only if it is certain to be in no log. So it is never applied twice.
+            /// Writes that are under way at the same time may be applied in any order.
             ///
             /// # Errors
             ///

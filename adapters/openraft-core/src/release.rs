@@ -36,7 +36,7 @@ impl<C, M> Content<C, M> {
 pub trait Release: 'static {
     type Id: NodeId;
     type Node;
-    type Command;
+    type Command: Send;
     type Vote: Clone;
     type LogId: Clone + Ord + Send + Sync;
     type Membership;

@@ -62,6 +62,7 @@ impl<R: Release> Link<R> {
 
     /// Takes the addresses of a current membership.
     pub fn learn(&self, membership: &R::Membership) {
+        self.recent().followers = R::nodes(membership).count().saturating_sub(1);
         let routes = R::nodes(membership).map(|(id, node)| (id, self.learn_node(id, node, true)));
         let Some(replica) = self.replica.get() else { return routes.for_each(drop) };
         let routes = routes.map(|(id, route)| (id.clone(), route)).collect();

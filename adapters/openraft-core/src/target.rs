@@ -51,6 +51,7 @@ pub struct Target<R: Release> {
 
 impl<R: Release> Target<R> {
     pub fn new(link: Arc<Link<R>>, id: R::Id, node: &R::Node) -> Self {
+        link.recent().restart();
         // openraft may pass the node of an earlier membership.
         let is_newer = !link.is_served.load(Relaxed);
         let Route { host: member, inbox } = link.learn_node(&id, node, is_newer);

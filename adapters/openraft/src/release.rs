@@ -2,7 +2,9 @@
 
 use crate::bounds::{LeaderIdParts, RaftTypes};
 use crate::wire::Ten;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, VoteRequest};
+use futures_util::stream::BoxStream;
+use openraft::errors::Fatal;
+use openraft::raft::{AppendEntriesRequest, StreamAppendError, VoteRequest, WriteResult};
 pub(crate) use openraft::raft::{
     AppendEntriesResponse as AppendResponse, StreamAppendResult as AppendResult,
 };
@@ -104,4 +106,11 @@ pub(crate) fn read_vote_request<C: RaftTypes>(
 ) -> Result<VoteRequest<C>, BoxError> {
     let Ballot { vote, last, flag } = codec.read_vote_request(peer, message)?;
     Ok(VoteRequest { vote, last_log_id: last, leadership_transfer: flag })
+}
+
+pub(crate) async fn write_many<C: RaftTypes, S: RaftStateMachine<C>>(
+    raft: &Raft<C, S>,
+    commands: Vec<C::D>,
+) -> Result<BoxStream<'static, Result<WriteResult<C>, Fatal<C>>>, Fatal<C>> {
+    raft.client_write_many(commands).await
 }

@@ -52,9 +52,24 @@ pub trait Format<T> {
     /// Fails if the value would arrive changed. A format needs this check only if that depends on the type's own code.
     #[doc(hidden)]
     const CHECK: Option<Check<T>> = None;
+
+    /// Whether the value is its own encoding, so that `encode` copies nothing.
+    #[doc(hidden)]
+    const IS_BYTES: bool = false;
 }
 
-type Check<T> = fn(&T, &mut BytesMut) -> Result<T, BoxError>;
+/// A value that was encoded, and decoded again.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct RoundTrip<T> {
+    copy: T,
+    /// Whether the copy is known to have the same encoding as the value.
+    is_stable: bool,
+    /// How much room the check has used in the buffer, behind the encoding.
+    scratch_bytes: usize,
+}
+
+type Check<T> = fn(&T, &mut BytesMut) -> Result<RoundTrip<T>, BoxError>;
 type Write<T> = fn(&T, &mut BytesMut) -> Result<(), BoxError>;
 
 /// The functions of a format for one type.
@@ -64,12 +79,19 @@ pub struct Coder<T> {
     pub decode: fn(Bytes) -> Result<T, BoxError>,
     pub write: Option<Write<T>>,
     pub check: Option<Check<T>>,
+    pub is_bytes: bool,
 }
 
 impl<T> Coder<T> {
     #[must_use]
     pub const fn of<F: Format<T>>() -> Self {
-        Self { encode: F::encode, decode: F::decode, write: F::WRITE, check: F::CHECK }
+        Self {
+            encode: F::encode,
+            decode: F::decode,
+            write: F::WRITE,
+            check: F::CHECK,
+            is_bytes: F::IS_BYTES,
+        }
     }
 
     /// Returns the command as other nodes will decode it.
@@ -78,12 +100,14 @@ impl<T> Coder<T> {
     ///
     /// The format cannot carry the command.
     pub fn checked(&self, command: &T) -> Result<T, Error> {
-        SPARES.encoder(*self).check(command).map(|(_, copy)| copy).map_err(cannot_encode)
+        SPARES.encoder(*self).check(command).map(|(_, it)| it.copy).map_err(cannot_encode)
     }
 
-    /// Encodes a command for the leader, unless it would arrive changed.
+    /// Encodes a command for the leader, unless it would arrive changed. The bytes may occupy a spare buffer.
     pub(crate) fn for_leader(&self, command: &T) -> Result<Bytes, Error> {
-        self.encode_checked(command).map_err(cannot_encode)
+        let mut encoder = SPARES.encoder(*self);
+        let checked = self.check.map(|_| encoder.check(command).map(|it| it.0));
+        checked.unwrap_or_else(|| encoder.encode(command)).map_err(cannot_encode)
     }
 
     /// Encodes a value.
@@ -101,27 +125,17 @@ impl<T> Coder<T> {
 
     /// Runs [`for_leader`](Self::for_leader) and [`at_leader`](Self::at_leader) using a spare buffer.
     ///
-    /// Returns `None` if either fails, or if the encoded command is longer than `bytes_max`.
-    pub(crate) fn for_own_raft(&self, command: &T, bytes_max: usize) -> Option<T> {
-        let mut encoder = SPARES.encoder(*self);
-        let (bytes, copy) = encoder.check(command).ok().filter(|it| it.0.len() <= bytes_max)?;
-        if self.check.is_none() || encoder.encode(&copy).ok()? == bytes {
-            return Some(copy);
+    /// Returns the copy and its encoded length. Returns `None` if either step fails, or if that length is above `bytes_max`.
+    pub(crate) fn for_own_raft(&self, command: &T, bytes_max: usize) -> Option<(T, usize)> {
+        if self.is_bytes {
+            let bytes = (self.encode)(command).ok().filter(|it| it.len() <= bytes_max)?;
+            let length = bytes.len();
+            return Some(((self.decode)(bytes).ok()?, length));
         }
-        self.at_leader(bytes).ok()
-    }
-
-    /// Returns the response as a caller on another node would receive it.
-    pub(crate) fn as_answer(&self, response: &T, bytes_max: usize) -> Result<T, String> {
-        let bytes = SPARES.encoder(*self).encode(response);
-        let bytes = bytes.map_err(|error| format!("cannot encode the response: {error}"))?;
-        if bytes.len() > bytes_max {
-            let (bytes, advice) = (bytes.len(), "raise TransportConfig::call_bytes_max");
-            return Err(format!(
-                "the answer has {bytes} bytes, and the limit is {bytes_max}: {advice}"
-            ));
-        }
-        (self.decode)(bytes).map_err(|error| format!("cannot decode the response: {error}"))
+        let (bytes, RoundTrip { copy, is_stable, .. }) =
+            SPARES.encoder(*self).check(command).ok()?;
+        let length = Some(bytes.len()).filter(|it| *it <= bytes_max)?;
+        Some((if is_stable { copy } else { self.at_leader(bytes).ok()? }, length))
     }
 
     /// Decodes a command at the leader, unless the followers would get another one.
@@ -131,8 +145,8 @@ impl<T> Coder<T> {
         let Some(check) = self.check else { return (self.decode)(bytes) };
         let command = (self.decode)(bytes.clone())?;
         // From the same bytes, the followers decode the same command.
-        let is_same = (self.encode)(&command)? == bytes;
-        if is_same { Ok(command) } else { check(&command, &mut BytesMut::new()) }
+        let is_same = SPARES.encoder(*self).encode(&command)? == bytes;
+        Ok(if is_same { command } else { check(&command, &mut BytesMut::new())?.copy })
     }
 }
 
@@ -172,7 +186,18 @@ macro_rules! raw {
     )*};
 }
 
-raw!(Bytes: |value| value.clone(), |bytes| bytes);
+impl Format<Bytes> for Raw {
+    const IS_BYTES: bool = true;
+
+    fn encode(value: &Bytes) -> Result<Bytes, BoxError> {
+        Ok(value.clone())
+    }
+
+    fn decode(bytes: Bytes) -> Result<Bytes, BoxError> {
+        Ok(bytes)
+    }
+}
+
 raw!(Vec<u8>: |value| value.clone().into(), |bytes| bytes.to_vec());
 raw!(String: |value| value.clone().into(), |bytes| str::from_utf8(&bytes)?.to_owned());
 raw!((): |_value| Bytes::new(), |bytes| bytes.is_empty().then_some(()).ok_or("expected no bytes")?);

@@ -2,7 +2,7 @@
 //!
 //! Each command is a slice of such a buffer. The buffer is free again when all its slices are dropped, on any thread.
 
-use super::{BoxError, Coder};
+use super::{BoxError, Coder, RoundTrip};
 use bytes::{Bytes, BytesMut};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -95,12 +95,15 @@ impl<T> CommandEncoder<'_, T> {
     /// Encodes a command for the leader, and decodes it again.
     ///
     /// Returns the bytes and the decoded copy. Fails if the format cannot represent the command.
-    pub(crate) fn check(&mut self, command: &T) -> Result<(Bytes, T), BoxError> {
+    pub(crate) fn check(&mut self, command: &T) -> Result<(Bytes, RoundTrip<T>), BoxError> {
         if let Some(check) = self.coder.check {
-            return self.append(|buffer| check(command, buffer));
+            let checked = self.append(|buffer| check(command, buffer))?;
+            self.written += checked.1.scratch_bytes;
+            return Ok(checked);
         }
         let bytes = self.encode(command)?;
-        Ok((bytes.clone(), (self.coder.decode)(bytes)?))
+        let copy = (self.coder.decode)(bytes.clone())?;
+        Ok((bytes, RoundTrip { copy, is_stable: true, scratch_bytes: 0 }))
     }
 
     #[inline]
@@ -146,6 +149,7 @@ mod tests {
         encode: |value| Ok(value.clone()),
         decode: Ok,
         check: None,
+        is_bytes: false,
         write: Some(|value, buffer| {
             let (first, second) = value.split_at(value.len() / 2);
             buffer.extend_from_slice(first);

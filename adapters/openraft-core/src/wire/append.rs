@@ -10,6 +10,7 @@ use super::parts::{OTHER_TYPES, check_leader, check_sender, term};
 use super::{ANSWER, Codec, failure, read_details};
 use crate::format::{BoxError, CommandEncoder, SPARES};
 use crate::id::{from_number, to_number};
+use crate::recent::Recent;
 use crate::release::{Content, Release};
 use raftwire::MemberId;
 use raftwire::raftpb::{Entry, EntryType, Message, MessageType, RaftMessage};
@@ -86,14 +87,27 @@ impl<R: Release> Codec<R> {
     pub fn append(
         &self,
         message_type: MessageType,
+        append: Append<'_, R>,
+    ) -> Result<Encoded, BoxError> {
+        self.append_with(message_type, append, None)
+    }
+
+    pub(crate) fn append_with(
+        &self,
+        message_type: MessageType,
         Append { vote, prev, entries, commit }: Append<'_, R>,
+        mut recent: Option<&mut Recent<R>>,
     ) -> Result<Encoded, BoxError> {
         // A dropped message returns its list to this pool.
         let room = entries.len().min(ENTRIES_MAX);
         let mut list = if room == 0 { Vec::new() } else { Message::vec_pool().take(room) };
         let (mut bytes, mut commands) = (0, SPARES.encoder(R::data_coder(self.commands)));
         for entry in entries {
-            let entry = self.entry(entry, &mut commands)?;
+            let mut encode = || self.entry(entry, &mut commands);
+            let entry = match &mut recent {
+                Some(recent) => recent.take(&R::entry_id(entry), encode)?,
+                None => encode()?,
+            };
             bytes += ENTRY_BYTES + entry.data.as_ref().map_or(0, |data| data.len());
             list.push(entry);
             if bytes >= REQUEST_BYTES {

@@ -1,7 +1,7 @@
-//! The answer to a write or a read that was forwarded. The request is only the command.
+//! Writes and reads that are forwarded, and their answers. The request of a single write is only the command.
 
-use super::Codec;
 use super::details::LogId;
+use super::{Codec, one_line};
 use crate::format::BoxError;
 use crate::release::Release;
 use bytes::Bytes;
@@ -10,6 +10,33 @@ use prost::Message;
 /// The names of the calls.
 pub(crate) const WRITE: &str = "raftwire.write";
 pub(crate) const READ: &str = "raftwire.read";
+pub(crate) const WRITES: &str = "raftwire.writes";
+pub(crate) const REST: &str = "raftwire.rest";
+
+/// The limits of the commands in [`Writes`]. Each counts with its head, which is its key and its length.
+pub(crate) const BATCH_WRITES_MAX: usize = 1024;
+pub(crate) const BATCH_BYTES_MAX: usize = 256 << 10;
+pub(crate) const COMMAND_HEAD_BYTES: usize = 4;
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Writes {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub(crate) commands: Vec<Bytes>,
+    /// The caller's limit for the answer of a call.
+    #[prost(uint64, tag = "2")]
+    pub(crate) bytes_max: u64,
+}
+
+impl Writes {
+    pub(crate) fn read(bytes: Bytes) -> Result<Self, BoxError> {
+        // Each command takes memory, also an empty one. So check the length first, with room for the other fields.
+        let writes =
+            (bytes.len() <= BATCH_BYTES_MAX + 1024).then(|| Self::decode(bytes)).transpose()?;
+        Ok(writes
+            .filter(|it| it.commands.len() <= BATCH_WRITES_MAX)
+            .ok_or("the batch is too large")?)
+    }
+}
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Answer {
@@ -26,11 +53,22 @@ pub(crate) struct Answer {
     /// How many entries a node must apply before it reads.
     #[prost(uint64, tag = "5")]
     pub(crate) applied: u64,
+    /// Only in a batch: the error with which the call of a single write would fail.
+    #[prost(string, optional, tag = "6")]
+    pub(crate) failure: Option<String>,
 }
 
 impl Answer {
     pub(crate) fn refused(reason: String, is_final: bool) -> Self {
         Self { refusal: Some(reason), is_final, ..Self::default() }
+    }
+
+    pub(crate) fn undecodable(error: &BoxError) -> Self {
+        Self::refused(one_line(&format!("cannot decode the command: {error}")), true)
+    }
+
+    pub(crate) fn failed(error: BoxError) -> Self {
+        Self { failure: Some(one_line(&error.to_string())), ..Self::default() }
     }
 
     pub(crate) fn of_read(applied: u64) -> Self {
@@ -41,11 +79,22 @@ impl Answer {
         self.encode_to_vec().into()
     }
 
-    /// Leaves control characters out of a refusal, so that the peer cannot forge lines in a log.
+    /// Leaves control characters out of the texts, so that the peer cannot forge lines in a log.
     pub(crate) fn read(bytes: Bytes) -> Result<Self, BoxError> {
         let mut answer = Self::decode(bytes)?;
-        answer.refusal = answer.refusal.map(|text| super::one_line(&text));
+        answer.refusal = answer.refusal.map(|text| one_line(&text));
+        answer.failure = answer.failure.map(|text| one_line(&text));
         Ok(answer)
+    }
+
+    /// Takes the first of the answers of a batch. If its length is invalid, all later calls fail too.
+    pub(crate) fn read_next(answers: &mut Bytes) -> Result<Self, BoxError> {
+        let length = prost::decode_length_delimiter(&mut *answers).ok();
+        let Some(length) = length.filter(|it| *it <= answers.len()) else {
+            answers.clear();
+            return Err("its answer ends too early".into());
+        };
+        Self::read(answers.split_to(length))
     }
 }
 

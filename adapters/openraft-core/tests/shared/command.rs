@@ -20,6 +20,8 @@ pub enum Command {
     Clear,
     /// Stores the `Debug` text of the value, at the key "shown".
     Show(Odd),
+    /// The response lists the old values. Each has "=" before it, and commas separate them.
+    Many(Vec<Self>),
 }
 
 /// Values that are hard for a format.
@@ -66,6 +68,10 @@ impl Command {
             Self::Append { suffix } => {
                 let suffix = suffix.as_deref().unwrap_or("!");
                 pairs.values_mut().for_each(|value| value.push_str(suffix));
+            }
+            Self::Many(all) => {
+                let old = all.into_iter().map(|it| it.apply(pairs).map(|old| format!("={old}")));
+                return Some(Vec::from_iter(old.map(Option::unwrap_or_default)).join(","));
             }
             Self::Clear => pairs.clear(),
             Self::Show(odd) => return pairs.insert("shown".into(), format!("{odd:?}")),

@@ -14,6 +14,7 @@ use super::outline::{Doubt, Outline, Position};
 use super::read::{Reading, read_as};
 use super::write::write_to;
 use super::*;
+use crate::format::RoundTrip;
 use bytes::{Bytes, BytesMut};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, Error as _};
@@ -40,7 +41,7 @@ pub(in crate::format) fn encode_to<T: Serialize + DeserializeOwned>(
     out: &mut BytesMut,
 ) -> Result {
     let start = out.len();
-    if !write_to(value, out, AS_WRITTEN, DEPTH_MAX)? {
+    if !write_to(value, out, AS_WRITTEN, DEPTH_MAX)?.is_doubtful {
         return Ok(());
     }
     let Ok(Choice { reading, is_old: false, .. }) = choose::<T>(&out[start..], DEPTH_MAX) else {
@@ -71,17 +72,25 @@ pub(in crate::format) fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -
 pub(in crate::format) fn check_to<T: Serialize + DeserializeOwned>(
     value: &T,
     out: &mut BytesMut,
-) -> Result<T> {
+) -> Result<RoundTrip<T>> {
     let start = out.len();
-    write_to(value, out, AS_WRITTEN, DEPTH_MAX)?;
+    let types = write_to(value, out, AS_WRITTEN, DEPTH_MAX)?.types;
     let Choice { reading, is_old, .. } = choose::<T>(&out[start..], DEPTH_MAX)
         .map_err(|error| Error::custom(format_args!("its type cannot read it again: {error}")))?;
     // Two untagged variants may have the same bytes, so compare the variants too. Only a `Cow` may change its variant.
     let is_twin = reading.may_have_dropped
         && discriminant(value) != discriminant(&reading.value)
         && !type_name::<T>().starts_with("alloc::borrow::Cow<");
+    // Usually the copy writes the same bytes with the same types. That spares the digests, which take much longer.
+    let end = out.len();
+    let again = write_to(&reading.value, out, AS_WRITTEN, DEPTH_MAX);
+    let is_exact = again.is_ok_and(|it| it.types == types) && out[start..end] == out[end..];
+    let scratch_bytes = out.len() - end;
+    out.truncate(end);
     // If each encoding of a value differs, as with a nonce, the comparison proves nothing.
-    if is_twin || (!is_same(value, &reading.value)? && digest(value)? == digest(value)?) {
+    if is_twin
+        || (!is_exact && !is_same(value, &reading.value)? && digest(value)? == digest(value)?)
+    {
         return Err(Error::custom(
             "it would arrive as another value: look in its type for an untagged variant that an \
              earlier one accepts, and for a field that is written but not read",
@@ -90,13 +99,13 @@ pub(in crate::format) fn check_to<T: Serialize + DeserializeOwned>(
     if !is_old {
         mark(out, start);
     }
-    Ok(reading.value)
+    Ok(RoundTrip { copy: reading.value, is_stable: is_exact && is_old, scratch_bytes })
 }
 
 #[cfg(any(test, feature = "__fuzzing"))]
 pub(super) fn check<T: Serialize + DeserializeOwned>(value: &T) -> Result<(Bytes, T)> {
     let mut bytes = BytesMut::new();
-    check_to(value, &mut bytes).map(|copy| (bytes.freeze(), copy))
+    check_to(value, &mut bytes).map(|it| (bytes.freeze(), it.copy))
 }
 
 /// Writes a value for a store. Fails if each style loses one of its doubtful values.
@@ -105,7 +114,7 @@ pub(in crate::format) fn write_checked<T: Serialize + DeserializeOwned>(
     depth_max: usize,
 ) -> Result<Vec<u8>> {
     let mut bytes = BytesMut::new();
-    if write_to(value, &mut bytes, AS_WRITTEN, depth_max)? {
+    if write_to(value, &mut bytes, AS_WRITTEN, depth_max)?.is_doubtful {
         let copy = choose::<T>(&bytes, depth_max).map_err(|error| {
             Error::custom(format_args!("its type cannot read it again: {error}"))
         })?;

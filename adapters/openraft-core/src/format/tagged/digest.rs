@@ -3,7 +3,7 @@
 //! Unlike the encoded bytes, the hash covers the names of types and the sizes of numbers. It ignores the order of lists and maps,
 //! because two equal `HashSet`s have different orders.
 
-use super::{Error, Result};
+use super::{Error, Result, bulk};
 use rustc_hash::{FxBuildHasher, FxHashMap};
 use serde::ser::{self, Serialize, Serializer};
 use std::any::type_name;
@@ -53,6 +53,15 @@ pub(super) const fn mix(first: u64, second: u64) -> u64 {
     let bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     bits ^ (bits >> 31)
 }
+
+static BYTE_HASHES: [u64; 256] = {
+    let (mut hashes, mut byte) = ([0; 256], 0);
+    while byte < hashes.len() {
+        hashes[byte] = mix(0, byte as u64);
+        byte += 1;
+    }
+    hashes
+};
 
 /// How much of a string, or of bytes, is in the hash.
 #[derive(Clone, Copy, Default, PartialEq)]
@@ -200,8 +209,13 @@ impl<'a> Serializer for Digest<'a> {
     /// The type of the collection tells a list from a set, which may sort it.
     fn collect_seq<I: IntoIterator<Item: Serialize>>(self, values: I) -> Result<u64> {
         let mut items = self.items(type_name::<I>())?;
+        let is_bulk = bulk::is_byte::<I::Item>() && self.shape.is_none();
         for value in values {
-            items.add(0, &value)?;
+            if is_bulk {
+                items.sum = items.sum.wrapping_add(BYTE_HASHES[usize::from(bulk::byte(value)?)]);
+            } else {
+                items.add(0, &value)?;
+            }
         }
         items.finish()
     }

@@ -7,6 +7,7 @@
 //!
 //! A type that is made for JSON may expect JSON's forms, such as a list of numbers for bytes. The module `choice` detects that.
 
+mod bulk;
 mod choice;
 mod digest;
 #[cfg(test)]

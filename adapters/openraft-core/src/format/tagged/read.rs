@@ -352,6 +352,18 @@ impl<'a> Deserializer<'a> for &mut Reader<'a> {
         }
     }
 
+    #[inline]
+    fn deserialize_seq<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
+        if !(bulk::collects_bytes::<V>() && self.skip(LIST)) {
+            return self.value(visitor);
+        }
+        let (len, mut value) = (self.number()?, bulk::empty(visitor)?);
+        let bytes = castaway::cast!(&mut value, &mut Vec<u8>);
+        *bytes.map_err(|_| Error::custom("serde has made no Vec<u8>"))? =
+            self.items(len, |items| items.bytes())?;
+        Ok(value)
+    }
+
     fn deserialize_ignored_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
         self.deserialize_any(visitor)
     }
@@ -361,7 +373,7 @@ impl<'a> Deserializer<'a> for &mut Reader<'a> {
         deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64()
         deserialize_u16() deserialize_u32() deserialize_u64()
         deserialize_str() deserialize_bytes() deserialize_byte_buf()
-        deserialize_unit() deserialize_unit_struct(&str) deserialize_seq() deserialize_map()
+        deserialize_unit() deserialize_unit_struct(&str) deserialize_map()
         deserialize_tuple(usize) deserialize_tuple_struct(&str, usize)
     }
 }
@@ -377,6 +389,24 @@ struct Items<'r, 'a> {
     len: usize,
     /// The remaining field or variant names, in declaration order.
     names: Names,
+}
+
+impl Items<'_, '_> {
+    /// Reads the items as values of type `u8`, and copies each run as a whole.
+    fn bytes(mut self) -> Result<Vec<u8>> {
+        let mut bytes = Vec::with_capacity(self.len);
+        loop {
+            while let (0, [RUN, count @ 1..=u8::MAX, rest @ ..]) =
+                (self.reader.run, self.reader.bytes)
+                && let Some((run, rest)) = rest.split_at_checked(usize::from(*count))
+            {
+                bytes.extend_from_slice(run);
+                self.reader.bytes = rest;
+            }
+            let Some(byte) = self.next_element()? else { return Ok(bytes) };
+            bytes.push(byte);
+        }
+    }
 }
 
 impl<'a> SeqAccess<'a> for Items<'_, 'a> {

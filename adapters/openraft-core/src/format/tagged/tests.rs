@@ -377,3 +377,58 @@ fn reads_fields_in_any_order_and_numbers_of_any_length_and_no_invalid_text() {
         assert!(read::<String>(&bytes).unwrap_err().to_string().starts_with("invalid utf-8"));
     }
 }
+
+#[test]
+fn values_that_differ_only_in_their_types_have_other_hashes_of_types() {
+    #[derive(Serialize)]
+    struct Unit;
+    #[derive(Serialize)]
+    struct Wrapper(u16);
+    #[derive(Serialize)]
+    struct Pair(u16, u16);
+    #[derive(Serialize)]
+    struct Fields {
+        a: u16,
+    }
+    #[derive(Serialize)]
+    #[serde(rename_all = "lowercase")]
+    enum Variant {
+        A,
+        #[serde(rename = "a")]
+        With(u16),
+    }
+
+    let values: &[&dyn erased_serde::Serialize] = &[
+        &1_u16,
+        &1_u32,
+        &1_u64,
+        &1_i8,
+        &1_i16,
+        &1_i32,
+        &1_i64,
+        &Some(1_u16),
+        &Wrapper(1),
+        &(),
+        &Unit,
+        &'a',
+        &"a",
+        &Variant::A,
+        &(1_u16, 1_u16),
+        &vec![1_u16, 1],
+        &Pair(1, 1),
+        &(Some(1_u16), 1_u16),
+        &(1_u16, Some(1_u16)),
+        &(Some("a"), "a"),
+        &("a", Some("a")),
+        &Fields { a: 1 },
+        &BTreeMap::from([("a", 1_u16)]),
+        &Variant::With(1),
+    ];
+    fn print(value: &impl Serialize) -> (u64, bytes::BytesMut) {
+        let mut bytes = bytes::BytesMut::new();
+        (write::write_to(value, &mut bytes, AS_WRITTEN, DEPTH_MAX).unwrap().types, bytes)
+    }
+    assert_eq!(HashSet::<_>::from_iter(values.iter().map(print)).len(), values.len());
+    assert_ne!(print(&vec![1_u8]), print(&HashSet::from([1_u8])));
+    assert_ne!(print(&1_u128), print(&1_i128));
+}

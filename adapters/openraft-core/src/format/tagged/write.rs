@@ -3,6 +3,7 @@
 use super::*;
 use bytes::BytesMut;
 use serde::ser::{self, Serialize, Serializer};
+use std::any::type_name;
 
 #[cfg(any(test, feature = "__fuzzing"))]
 pub(super) fn write(value: &impl Serialize) -> Result<Vec<u8>> {
@@ -15,34 +16,74 @@ pub(in crate::format) fn write_within(value: &impl Serialize, depth_max: usize) 
     Ok(bytes.into())
 }
 
-/// Appends a value to `out`, which is empty after an error.
-///
-/// Returns whether the value has `BYTES`, `SOME`, or a key that is not a string. `NONE` does not count, because it is common,
-/// and only a hand-written visitor can lack it. The writer knows only the styles for the first two tags.
+/// What the bytes of a value do not show.
+pub(super) struct Written {
+    /// Whether the value has `BYTES`, `SOME`, or a key that is not a string. `NONE` does not count, because it is common,
+    /// and only a hand-written visitor can lack it.
+    pub(super) is_doubtful: bool,
+    /// A hash of the value's types. Two values with the same bytes and the same types have the same digest.
+    pub(super) types: u64,
+}
+
+/// Appends a value to `out`. The writer knows only the styles for `BYTES` and `SOME`.
+#[inline]
 pub(super) fn write_to(
     value: &impl Serialize,
     out: &mut BytesMut,
     style: Style,
     depth_max: usize,
-) -> Result<bool> {
-    let bytes = std::mem::take(out);
-    let mut writer = Writer { bytes, run: None, depth: 0, depth_max, style, is_doubtful: false };
-    value.serialize(&mut writer)?;
+) -> Result<Written> {
+    let (start, bytes) = (out.len(), std::mem::take(out));
+    let written = Written { is_doubtful: false, types: 0 };
+    let mut writer = Writer { bytes, start, run: None, depth: 0, depth_max, style, written };
+    let result = value.serialize(&mut writer);
     *out = writer.bytes;
-    Ok(writer.is_doubtful)
+    result.map(|()| writer.written)
 }
 
 struct Writer {
     bytes: BytesMut,
+    /// The position at which the value begins.
+    start: usize,
     /// The position of the count, while the bytes end with a run.
     run: Option<usize>,
     depth: usize,
     depth_max: usize,
     style: Style,
-    is_doubtful: bool,
+    written: Written,
 }
 
 impl Writer {
+    /// Adds the name of the next value's type to the hash of types. Two constants at the same address have the same text.
+    #[inline]
+    fn typed(&mut self, name: &'static str) -> &mut Self {
+        let (position, types) = ((self.bytes.len() - self.start) as u64, &mut self.written.types);
+        let name = name.as_ptr().addr() as u64 ^ (name.len() as u64) << 48;
+        for word in [name, position] {
+            *types = (*types ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29);
+        }
+        self
+    }
+
+    /// Writes values of type `u8` as `serialize_u8` would, but a run at a time.
+    fn runs(&mut self, mut values: impl Iterator<Item: Serialize>) -> Result {
+        let mut run = [0; u8::MAX as usize];
+        loop {
+            let mut count = 0;
+            for (byte, value) in run.iter_mut().zip(&mut values) {
+                *byte = bulk::byte(value)?;
+                count += 1;
+            }
+            if count > 0 {
+                self.put(RUN, &[count])?;
+                self.bytes.extend_from_slice(&run[..count.into()]);
+            }
+            if count < u8::MAX {
+                return Ok(());
+            }
+        }
+    }
+
     #[inline]
     fn push(&mut self, byte: u8) {
         self.bytes.extend_from_slice(&[byte]);
@@ -85,8 +126,8 @@ impl Writer {
 
     /// Begins a map with one key.
     #[inline]
-    fn variant(&mut self, name: &str) -> Result<&mut Self> {
-        self.serialize_map(None)?.serialize_str(name)?;
+    fn variant(&mut self, name: &'static str, variant: &str) -> Result<&mut Self> {
+        self.typed("enum").typed(name).serialize_map(None)?.serialize_str(variant)?;
         Ok(self)
     }
 
@@ -110,7 +151,7 @@ macro_rules! widen {
     ($($method:ident($type:ty) => $wider:ident,)*) => {$(
         #[inline]
         fn $method(self, value: $type) -> Result {
-            self.$wider(value.into())
+            self.typed(stringify!($type)).$wider(value.into())
         }
     )*};
 }
@@ -157,7 +198,7 @@ impl Serializer for &mut Writer {
     #[inline]
     fn serialize_i128(self, value: i128) -> Result {
         let (tag, value) = if value < 0 { (NEGATIVE, !value) } else { (POSITIVE, value) };
-        self.number(tag, value.cast_unsigned())
+        self.typed("signed").number(tag, value.cast_unsigned())
     }
 
     #[inline]
@@ -174,7 +215,7 @@ impl Serializer for &mut Writer {
     }
 
     fn serialize_char(self, value: char) -> Result {
-        self.serialize_str(value.encode_utf8(&mut [0; 4]))
+        self.typed("char").serialize_str(value.encode_utf8(&mut [0; 4]))
     }
 
     #[inline(always)]
@@ -186,7 +227,7 @@ impl Serializer for &mut Writer {
         if self.style & BYTES_AS_LIST != 0 {
             return self.collect_seq(value);
         }
-        self.is_doubtful = true;
+        self.written.is_doubtful = true;
         self.slice(BYTES, value)
     }
 
@@ -199,11 +240,11 @@ impl Serializer for &mut Writer {
         // The value must begin with a tag.
         self.run = None;
         let start = self.bytes.len();
-        self.wrapped(value)?;
+        self.typed("Some").wrapped(value)?;
         if self.bytes.get(start).is_some_and(|tag| *tag <= SOME)
             && self.style & (NO_SOME_IN_OPTION | NO_SOME_ELSEWHERE) == 0
         {
-            self.is_doubtful = true;
+            self.written.is_doubtful = true;
             self.push(SOME);
             self.bytes[start..].rotate_right(1);
         }
@@ -214,26 +255,30 @@ impl Serializer for &mut Writer {
         self.put(UNIT, &[])
     }
 
-    fn serialize_unit_struct(self, _: &str) -> Result {
-        self.serialize_unit()
+    fn serialize_unit_struct(self, name: &'static str) -> Result {
+        self.typed("()").typed(name).serialize_unit()
     }
 
-    fn serialize_unit_variant(self, _: &str, _: u32, variant: &str) -> Result {
-        self.serialize_str(variant)
+    fn serialize_unit_variant(self, name: &'static str, _: u32, variant: &str) -> Result {
+        self.typed("enum").typed(name).serialize_str(variant)
     }
 
-    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &str, value: &T) -> Result {
-        self.wrapped(value)
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(
+        self,
+        name: &'static str,
+        value: &T,
+    ) -> Result {
+        self.typed("newtype").typed(name).wrapped(value)
     }
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
         self,
-        _: &str,
+        name: &'static str,
         _: u32,
         variant: &str,
         value: &T,
     ) -> Result {
-        value.serialize(self.variant(variant)?)?;
+        value.serialize(self.typed("(_)").variant(name, variant)?)?;
         self.close(1)
     }
 
@@ -244,16 +289,34 @@ impl Serializer for &mut Writer {
         Ok(self)
     }
 
+    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, values: I) -> Result {
+        let mut values = values.into_iter();
+        let (least, most) = values.size_hint();
+        self.typed(type_name::<I>()).serialize_seq(most.filter(|most| *most == least))?;
+        if bulk::is_byte::<I::Item>() {
+            self.runs(values)?;
+        } else {
+            values.try_for_each(|value| value.serialize(&mut *self))?;
+        }
+        self.close(1)
+    }
+
     fn serialize_tuple(self, len: usize) -> Result<Self> {
-        self.serialize_seq(Some(len))
+        self.typed("(,)").serialize_seq(Some(len))
     }
 
-    fn serialize_tuple_struct(self, _: &str, len: usize) -> Result<Self> {
-        self.serialize_tuple(len)
+    fn serialize_tuple_struct(self, name: &'static str, len: usize) -> Result<Self> {
+        self.typed(name).serialize_tuple(len)
     }
 
-    fn serialize_tuple_variant(self, _: &str, _: u32, variant: &str, len: usize) -> Result<Self> {
-        self.variant(variant)?.serialize_tuple(len)
+    fn serialize_tuple_variant(
+        self,
+        name: &'static str,
+        _: u32,
+        variant: &str,
+        len: usize,
+    ) -> Result<Self> {
+        self.variant(name, variant)?.serialize_tuple(len)
     }
 
     #[inline]
@@ -264,13 +327,19 @@ impl Serializer for &mut Writer {
     }
 
     #[inline]
-    fn serialize_struct(self, _: &str, _: usize) -> Result<Self> {
-        self.serialize_map(None)
+    fn serialize_struct(self, name: &'static str, _: usize) -> Result<Self> {
+        self.typed(name).serialize_map(None)
     }
 
     #[inline]
-    fn serialize_struct_variant(self, _: &str, _: u32, variant: &str, _: usize) -> Result<Self> {
-        self.variant(variant)?.serialize_map(None)
+    fn serialize_struct_variant(
+        self,
+        name: &'static str,
+        _: u32,
+        variant: &str,
+        _: usize,
+    ) -> Result<Self> {
+        self.variant(name, variant)?.serialize_map(None)
     }
 }
 
@@ -282,7 +351,7 @@ impl ser::SerializeMap for &mut Writer {
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result {
         let start = self.bytes.len();
         key.serialize(&mut **self)?;
-        self.is_doubtful |= self.run.is_some() || self.bytes.get(start) != Some(&STRING);
+        self.written.is_doubtful |= self.run.is_some() || self.bytes.get(start) != Some(&STRING);
         Ok(())
     }
 

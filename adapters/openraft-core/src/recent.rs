@@ -1,0 +1,129 @@
+//! Keeps each new entry in its encoded form until all followers have it. So the leader encodes a command only once.
+
+use crate::format::BoxError;
+use crate::link::Link;
+use crate::release::Release;
+use crate::wire::append::{Append, Encoded};
+use raftwire::raftpb::{Entry, MessageType};
+use std::collections::VecDeque;
+use std::sync::{Arc, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// A follower that is further behind encodes its entries again.
+const BYTES_MAX: usize = 2 << 20;
+
+/// A smaller entry that comes alone is encoded again for each follower, because that is cheaper than a timer.
+const LONE_BYTES_MIN: usize = 4 << 10;
+
+/// All entries are dropped after this time. Otherwise each idle group would keep those of a follower that is down.
+const KEPT_FOR: Duration = Duration::from_millis(50);
+
+pub(crate) struct Recent<R: Release> {
+    /// Entries with consecutive indexes, each with its log id and the number of followers that have not taken it.
+    entries: VecDeque<(R::LogId, Entry, usize)>,
+    /// The index after the newest entry so far.
+    end: u64,
+    bytes: usize,
+    pub(crate) followers: usize,
+    /// Whether a task will call `clear` after `KEPT_FOR`.
+    will_expire: bool,
+}
+
+impl<R: Release> Link<R> {
+    pub(crate) fn recent(&self) -> MutexGuard<'_, Recent<R>> {
+        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Encodes an append for one follower, and shares that work with the others.
+    pub(crate) fn encode_append(
+        self: &Arc<Self>,
+        message_type: MessageType,
+        append: Append<'_, R>,
+    ) -> Result<Encoded, BoxError> {
+        let last = append.entries.last().filter(|_| !R::data_coder(self.codec.commands).is_bytes);
+        let is_single = append.entries.len() == 1;
+        // A follower waits for this lock while another one encodes the entries that it needs itself.
+        let mut recent = last.and_then(|last| Some(self.recent()).filter(|it| it.concerns(last)));
+        let encoded = self.codec.append_with(message_type, append, recent.as_deref_mut());
+        if let Some(recent) =
+            recent.as_mut().filter(|it| !it.will_expire && is_single && it.bytes < LONE_BYTES_MIN)
+        {
+            recent.pop();
+        }
+        if recent.is_some_and(|mut it| {
+            !it.entries.is_empty() && !std::mem::replace(&mut it.will_expire, true)
+        }) {
+            let link = Arc::downgrade(self);
+            self.host.runtime.spawn(async move {
+                tokio::time::sleep(KEPT_FOR).await;
+                let Some(link) = link.upgrade() else { return };
+                let recent = &mut *link.recent();
+                recent.clear();
+                recent.will_expire = false;
+            });
+        }
+        encoded
+    }
+}
+
+impl<R: Release> Recent<R> {
+    pub(crate) const fn new() -> Self {
+        Self { entries: VecDeque::new(), end: 0, bytes: 0, followers: 0, will_expire: false }
+    }
+
+    /// Returns whether an append that ends with this entry may find entries here, or add some.
+    fn concerns(&self, last: &R::Entry) -> bool {
+        self.followers > 1 && R::split_log_id(&R::entry_id(last)).1 >= self.start()
+    }
+
+    /// Returns the entry with this id. Calls `encode` unless an earlier follower has done so.
+    #[inline]
+    pub(crate) fn take(
+        &mut self,
+        log_id: &R::LogId,
+        encode: impl FnOnce() -> Result<Entry, BoxError>,
+    ) -> Result<Entry, BoxError> {
+        let index = R::split_log_id(log_id).1;
+        let at = usize::try_from(index.wrapping_sub(self.start())).unwrap_or(usize::MAX);
+        if let Some((_, entry, takers)) = self.entries.get_mut(at).filter(|it| it.0 == *log_id) {
+            if at > 0 || *takers > 1 {
+                *takers = takers.saturating_sub(1);
+                return Ok(entry.clone());
+            }
+            return self.pop().map_or_else(encode, Ok);
+        }
+        let entry = encode()?;
+        if index >= self.end {
+            if index > self.end {
+                self.clear();
+            }
+            (self.end, self.bytes) = (index.saturating_add(1), self.bytes + bytes(&entry));
+            self.entries.push_back((log_id.clone(), entry.clone(), self.followers - 1));
+            while self.bytes > BYTES_MAX && self.pop().is_some() {}
+        }
+        Ok(entry)
+    }
+
+    fn clear(&mut self) {
+        (self.entries, self.bytes) = (VecDeque::new(), 0);
+    }
+
+    /// Call this when a replication begins. The log may be shorter than before, or belong to a new raft with the same log ids.
+    pub(crate) fn restart(&mut self) {
+        self.clear();
+        self.end = 0;
+    }
+
+    fn start(&self) -> u64 {
+        self.end - self.entries.len() as u64
+    }
+
+    fn pop(&mut self) -> Option<Entry> {
+        self.entries.pop_front().map(|it| it.1).inspect(|entry| self.bytes -= bytes(entry))
+    }
+}
+
+#[inline]
+fn bytes(entry: &Entry) -> usize {
+    2 * size_of::<Entry>() + entry.data.as_ref().map_or(0, |data| data.len())
+}
