@@ -49,12 +49,22 @@ pub enum Network {
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub enum Kind {
-    /// The number is the length of a value. It decides how many entries the log keeps.
-    Openraft(Network, u32),
-    Openraft09(Network, u32),
+    Openraft(Network, Commands),
+    Openraft09(Network, Commands),
     RaftRs(Network),
     /// No raft, only its messages, in this many groups. With 0 the transport has no groups.
     Groups(u32),
+}
+
+/// The commands of an application on openraft.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Commands {
+    /// The length of a value. It decides how many entries the log keeps.
+    pub value_bytes: u32,
+    /// Whether a value of openraft 0.9 is a `Vec<u8>`, and not a `String`.
+    pub has_vector: bool,
+    /// Whether commands that wait together share an entry.
+    pub are_packed: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

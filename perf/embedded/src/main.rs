@@ -10,6 +10,7 @@ mod node;
 mod openraft;
 mod openraft_09;
 mod openraft_node;
+mod packer;
 mod plain;
 mod raft_rs;
 mod socket;
@@ -138,11 +139,11 @@ async fn start(
     ledger: Ledger,
 ) -> Outcome<Arc<dyn Node>> {
     Ok(match kind {
-        Kind::Openraft(network, bytes) => {
-            Arc::new(openraft::start(id, network, bytes, port, &url, ledger).await?)
+        Kind::Openraft(network, shape) => {
+            Arc::new(openraft::start(id, network, shape, port, &url, ledger).await?)
         }
-        Kind::Openraft09(network, bytes) => {
-            Arc::new(openraft_09::start(id, network, bytes, port, &url, ledger).await?)
+        Kind::Openraft09(network, shape) => {
+            Arc::new(openraft_09::start(id, network, shape, port, &url, ledger).await?)
         }
         Kind::RaftRs(network) => Arc::new(raft_rs::start(id, network, port, ledger)?),
         Kind::Groups(count) => Arc::new(groups::start(id, count, port)?),

@@ -21,8 +21,8 @@ use openraft_09::{
     RaftNetworkFactory, RaftSnapshotBuilder, Snapshot, SnapshotMeta, SnapshotPolicy, StorageError,
     StoredMembership, Vote,
 };
-use raftwire_embedded::Network;
-use raftwire_openraft_09::{Forwarder, GroupId, Host, MemoryLog, Serde, member_of};
+use raftwire_embedded::{Commands, Network};
+use raftwire_openraft_09::{Forwarder, GroupId, Host, MemoryLog, Packing, Serde, member_of};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -43,6 +43,20 @@ type Failure<E = openraft_09::error::Infallible> = RPCError<u64, BasicNode, Raft
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Command {
     Put { key: u64, value: String },
+    Set { key: u64, value: Vec<u8> },
+    Many(Vec<Self>),
+}
+
+const fn pack(commands: Vec<Command>) -> Command {
+    Command::Many(commands)
+}
+
+fn apply(ledger: &Ledger, index: u64, command: &Command) {
+    match command {
+        Command::Put { key, value } => ledger.apply(index, *key, value.as_bytes()),
+        Command::Set { key, value } => ledger.apply(index, *key, value),
+        Command::Many(all) => all.iter().for_each(|command| apply(ledger, index, command)),
+    }
 }
 
 define_node!();
@@ -53,13 +67,12 @@ static LOCAL: Mutex<BTreeMap<u64, Raft>> = Mutex::new(BTreeMap::new());
 pub(super) async fn start(
     id: u64,
     network: Network,
-    value_bytes: u32,
+    shape: Commands,
     listener: TcpListener,
     url: &str,
     ledger: Ledger,
 ) -> Outcome<Openraft> {
-    let kept = kept_entries(value_bytes);
-    let (config, log) = (config(id, kept), MemoryLog::new());
+    let (config, log) = (config(id, kept_entries(shape)), MemoryLog::new());
     let machine = Machine(Default::default(), ledger);
     if let Network::Raftwire | Network::Pipelined = network {
         let host = Host::start(host_settings(member_of(&id), url)?, listener)?;
@@ -68,8 +81,8 @@ pub(super) async fn start(
             if network == Network::Pipelined { usual.with_pipelined_notices() } else { usual };
         let raft = Raft::new(id, config, network.clone(), log, machine).await?;
         network.serve(&raft);
-        let forwarder = network.forwarder(&raft, Serde).with_timeout(ANSWER_TIME_MAX);
-        return Ok(Openraft { id, raft, kept, ours: Some((host.transport().clone(), forwarder)) });
+        let forwarder = network.forwarder(&raft, Serde);
+        return Ok(Openraft::on_raftwire(id, raft, shape, &host, forwarder));
     }
     let raft = Raft::new(id, config, Factory(network), log, machine).await?;
     LOCAL.lock().unwrap_or_else(PoisonError::into_inner).insert(id, raft.clone());
@@ -79,13 +92,20 @@ pub(super) async fn start(
             tokio::spawn(serve(served.clone(), Typed::new(socket)));
         }
     });
-    Ok(Openraft { id, raft, kept, ours: None })
+    Ok(Openraft::on_other(id, raft, shape))
 }
 
 /// Returns a function that makes the command for a key.
-fn commands(load: Load) -> Outcome<impl Fn(u64) -> Command + Clone> {
+fn commands(load: Load, shape: Commands) -> Outcome<impl Fn(u64) -> Command + Clone> {
     let value = String::from_utf8(value(load).into())?;
-    Ok(move |key| Command::Put { key, value: value.clone() })
+    Ok(move |key| {
+        let value = value.clone();
+        if shape.has_vector {
+            Command::Set { key, value: value.into() }
+        } else {
+            Command::Put { key, value }
+        }
+    })
 }
 
 /// What the plain socket carries.
@@ -227,9 +247,7 @@ impl RaftStateMachine<Types> for Machine {
             self.0.last_log_id = Some(log_id);
             match payload {
                 EntryPayload::Blank => {}
-                EntryPayload::Normal(Command::Put { key, value }) => {
-                    self.1.apply(log_id.index, key, value.as_bytes());
-                }
+                EntryPayload::Normal(command) => apply(&self.1, log_id.index, &command),
                 EntryPayload::Membership(members) => {
                     self.0.last_membership = StoredMembership::new(Some(log_id), members);
                 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use raftwire::transport::TransportConfig;
 use raftwire::{ClusterId, MemberId};
+use raftwire_embedded::Commands;
 
 use crate::node::Outcome;
 
@@ -21,11 +22,12 @@ pub(super) fn host_settings(id: MemberId, url: &str) -> Outcome<TransportConfig>
 }
 
 /// Returns how many applied entries a node keeps.
-pub(super) fn kept_entries(value_bytes: u32) -> u64 {
-    20_000.min((256 << 20) / u64::from(value_bytes.max(1)))
+pub(super) fn kept_entries(shape: Commands) -> u64 {
+    let entries_max = if shape.are_packed { 1000 } else { 20_000 };
+    ((256 << 20) / u64::from(shape.value_bytes.max(1))).min(entries_max)
 }
 
-/// Defines `config` and the node `Openraft`. The module needs a function `commands`, and the names of its release.
+/// Defines `config` and the node `Openraft`. The module needs the functions `commands` and `pack`, and the names of its release.
 macro_rules! define_node {
     () => {
         use futures_util::future::{BoxFuture, try_join_all};
@@ -35,11 +37,14 @@ macro_rules! define_node {
         use std::time::Instant;
         use $crate::node::{HEARTBEAT_MS, Node, streams_open};
         use $crate::openraft_node::{ELECTION_MS, PURGE_PAUSE};
+        use $crate::packer::Packer;
 
         pub(super) struct Openraft {
             id: u64,
             raft: Raft,
-            kept: u64,
+            shape: Commands,
+            /// Only the other contenders have one.
+            packer: Option<Packer<Command>>,
             /// Only the contender `raftwire` has them.
             ours: Option<(Transport<Message>, Forwarder<Types>)>,
         }
@@ -72,7 +77,7 @@ macro_rules! define_node {
 
             fn run(&self, load: Load) -> BoxFuture<'_, Outcome<u64>> {
                 Box::pin(async move {
-                    let (command, end) = (commands(load)?, Instant::now() + load.time);
+                    let (command, end) = (commands(load, self.shape)?, Instant::now() + load.time);
                     let propose = |_| tokio::spawn(self.propose(command.clone(), end));
                     let counts = tokio::select! {
                         counts = try_join_all((0..load.window).map(propose)) => counts?,
@@ -95,21 +100,47 @@ macro_rules! define_node {
         }
 
         impl Openraft {
+            fn on_raftwire(
+                id: u64,
+                raft: Raft,
+                shape: Commands,
+                host: &Host,
+                forwarder: Forwarder<Types>,
+            ) -> Self {
+                let packing = Packing::new(pack, |(), count| vec![(); count]);
+                forwarder.set_packing(shape.are_packed.then_some(packing));
+                let ours =
+                    Some((host.transport().clone(), forwarder.with_timeout(ANSWER_TIME_MAX)));
+                Self { id, raft, shape, packer: None, ours }
+            }
+
+            fn on_other(id: u64, raft: Raft, shape: Commands) -> Self {
+                let shared = raft.clone();
+                let write = move |command| {
+                    let raft = shared.clone();
+                    async move { raft.client_write(command).await.is_ok() }
+                };
+                let packer =
+                    shape.are_packed.then(|| Packer::start(shape.value_bytes, pack, write));
+                Self { id, raft, shape, packer, ours: None }
+            }
+
             /// Returns a future that writes one value at a time until `end`. Its result is the number of writes.
             fn propose<F>(&self, command: F, end: Instant) -> BoxFuture<'static, Outcome<u64>>
             where
                 F: Fn(u64) -> Command + Send + 'static,
             {
-                let raft = self.raft.clone();
+                let (raft, packer) = (self.raft.clone(), self.packer.clone());
                 let forwarder = self.ours.as_ref().map(|it| it.1.clone());
                 Box::pin(async move {
                     let mut count = 0;
                     while count == 0 || Instant::now() < end {
                         let command = command(count);
-                        match &forwarder {
-                            Some(forwarder) => forwarder.write(command).await?,
-                            None => raft.client_write(command).await?,
-                        };
+                        match (&forwarder, &packer) {
+                            (Some(forwarder), _) => _ = forwarder.write(command).await?,
+                            (_, Some(packer)) => packer.write(command).await?,
+                            (None, None) => _ = raft.client_write(command).await?,
+                        }
                         count += 1;
                     }
                     Ok(count)
@@ -118,10 +149,11 @@ macro_rules! define_node {
 
             /// Removes old entries that all followers have, again and again.
             async fn purge(&self) -> Outcome<()> {
+                let kept = kept_entries(self.shape);
                 loop {
                     let metrics = self.raft.wait(None).metrics(|_| true, "any metrics").await?;
-                    if let Some(last) = at_all_nodes(&metrics).filter(|last| *last > self.kept) {
-                        self.raft.trigger().purge_log(last - self.kept).await?;
+                    if let Some(last) = at_all_nodes(&metrics).filter(|last| *last > kept) {
+                        self.raft.trigger().purge_log(last - kept).await?;
                     }
                     tokio::time::sleep(PURGE_PAUSE).await;
                 }

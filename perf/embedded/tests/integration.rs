@@ -4,14 +4,17 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::Stdio;
 use std::time::Duration;
 
-use raftwire_embedded::{Applied, Await, Connect, Kind, Load, Network, Start};
+use raftwire_embedded::{Applied, Await, Commands, Connect, Kind, Load, Network, Start};
 use raftwire_testkit::process;
 use serde_json::{Value, json};
 
 #[test]
 fn a_skipped_value_shows_with_each_library() {
     let none = Network::None;
-    for kind in [Kind::Openraft(none, 1), Kind::Openraft09(none, 1), Kind::RaftRs(none)] {
+    let shapes =
+        [false, true].map(|it| Commands { value_bytes: 1, has_vector: it, are_packed: it });
+    let kinds = shapes.map(|it| [Kind::Openraft(none, it), Kind::Openraft09(none, it)]);
+    for kind in kinds.into_iter().flatten().chain([Kind::RaftRs(none)]) {
         let mut command = process::command(env!("CARGO_BIN_EXE_raftwire-embedded"));
         command.env("RAFTWIRE_PLANTED_SKIP", "3").stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().unwrap();

@@ -18,8 +18,10 @@ use openraft::{
     BasicNode, Config, EntryPayload, RaftMetrics, RaftSnapshotBuilder, Snapshot, SnapshotPolicy,
     StoredMembership,
 };
-use raftwire_embedded::Network;
-use raftwire_openraft_010::{Forwarder, GroupId, Host, MemoryLog, Payload, Serde, member_id};
+use raftwire_embedded::{Commands, Network};
+use raftwire_openraft_010::{
+    Forwarder, GroupId, Host, MemoryLog, Packing, Payload, Serde, member_id,
+};
 
 use crate::ledger::Ledger;
 use crate::node::{Outcome, value};
@@ -36,25 +38,24 @@ define_node!();
 pub(super) async fn start(
     id: u64,
     network: Network,
-    value_bytes: u32,
+    shape: Commands,
     listener: TcpListener,
     url: &str,
     ledger: Ledger,
 ) -> Outcome<Openraft> {
-    let kept = kept_entries(value_bytes);
-    let (config, log) = (config(id, kept), MemoryLog::new());
+    let (config, log) = (config(id, kept_entries(shape)), MemoryLog::new());
     let machine = Machine(Default::default(), ledger);
     if let Network::Raftwire | Network::Pipelined = network {
         let host = Host::start(host_settings(member_id(id), url)?, listener)?;
         let network = host.network(GroupId(0));
         let raft = Raft::new(id, config, network.clone(), log, machine).await?;
         network.serve(&raft);
-        let forwarder = network.forwarder(&raft, Serde).with_timeout(ANSWER_TIME_MAX);
-        return Ok(Openraft { id, raft, kept, ours: Some((host.transport().clone(), forwarder)) });
+        let forwarder = network.forwarder(&raft, Serde);
+        return Ok(Openraft::on_raftwire(id, raft, shape, &host, forwarder));
     }
     let raft = Raft::new(id, config, others::Factory(network), log, machine).await?;
     others::serve(id, network, raft.clone(), listener)?;
-    Ok(Openraft { id, raft, kept, ours: None })
+    Ok(Openraft::on_other(id, raft, shape))
 }
 
 fn failed(error: impl ToString) -> RPCError<Types> {
@@ -62,9 +63,32 @@ fn failed(error: impl ToString) -> RPCError<Types> {
 }
 
 /// Returns a function that makes a command. These commands are bytes, and have no key.
-fn commands(load: Load) -> Outcome<impl Fn(u64) -> Command + Clone> {
+fn commands(load: Load, _: Commands) -> Outcome<impl Fn(u64) -> Command + Clone> {
     let value = value(load);
     Ok(move |_| Payload(value.clone()))
+}
+
+/// A pack begins with this byte, and no value does. The length and the bytes of each command follow.
+const PACK: u8 = 1;
+
+fn pack(commands: Vec<Command>) -> Command {
+    let mut bytes = Vec::with_capacity(1 + commands.iter().map(|it| 8 + it.0.len()).sum::<usize>());
+    bytes.push(PACK);
+    for Payload(value) in commands {
+        bytes.extend_from_slice(&value.len().to_le_bytes());
+        bytes.extend_from_slice(&value);
+    }
+    Payload(bytes.into())
+}
+
+fn apply(ledger: &Ledger, index: u64, bytes: &[u8]) {
+    let Some(mut rest) = bytes.strip_prefix(&[PACK]) else { return ledger.apply(index, 0, bytes) };
+    while let Some((length, tail)) = rest.split_first_chunk()
+        && let Some((value, tail)) = tail.split_at_checked(usize::from_le_bytes(*length))
+    {
+        ledger.apply(index, 0, value);
+        rest = tail;
+    }
 }
 
 /// The last entry and the last membership that were applied, and the record of the values.
@@ -95,7 +119,7 @@ impl RaftStateMachine<Types> for Machine {
             self.0.last_log_id = Some(entry.log_id);
             match entry.payload {
                 EntryPayload::Blank => {}
-                EntryPayload::Normal(Payload(value)) => self.1.apply(entry.log_id.index, 0, &value),
+                EntryPayload::Normal(Payload(value)) => apply(&self.1, entry.log_id.index, &value),
                 EntryPayload::Membership(members) => {
                     self.0.last_membership = StoredMembership::new(Some(entry.log_id), members);
                 }

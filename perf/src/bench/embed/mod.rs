@@ -6,8 +6,8 @@ use std::io;
 use std::time::Duration;
 
 use raftwire_embedded::{
-    ANSWER_TIME_MAX, Applied, Await, Connect, Done, Kind, LEADER, Load, Network, Start, Url,
-    VALUE_BYTES_MAX, Writes,
+    ANSWER_TIME_MAX, Applied, Await, Commands, Connect, Done, Kind, LEADER, Load, Network, Start,
+    Url, VALUE_BYTES_MAX, Writes,
 };
 use serde::de::DeserializeOwned;
 
@@ -33,6 +33,14 @@ pub(crate) struct Options {
     /// The length of a value, in bytes
     #[arg(long, value_name = "N", default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..=i64::from(VALUE_BYTES_MAX)))]
     bytes: u32,
+
+    /// Make the value a vector of bytes instead of a string. Only openraft 0.9 runs then
+    #[arg(long)]
+    vector: bool,
+
+    /// Let commands that wait together share an entry, on each network. Only openraft runs then
+    #[arg(long)]
+    pack: bool,
 
     /// How many groups share the connections
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
@@ -68,15 +76,26 @@ pub(crate) fn measure(
     let failed = |reason| BenchError::Process { name: program::NAME.to_owned(), reason };
     let (contender, built) = program::find(&mut report.notes).map_err(failed)?;
     let start = |name, kind| Cluster::start(&contender, name, kind, distance);
-    let openraft: &dyn Fn(Network) -> Kind = &|network| Kind::Openraft(network, options.bytes);
-    let openraft_09: &dyn Fn(Network) -> Kind = &|it| Kind::Openraft09(it, options.bytes);
+    let shape = Commands {
+        value_bytes: options.bytes,
+        has_vector: options.vector,
+        are_packed: options.pack,
+    };
+    let openraft: &dyn Fn(Network) -> Kind = &|network| Kind::Openraft(network, shape);
+    let openraft_09: &dyn Fn(Network) -> Kind = &|it| Kind::Openraft09(it, shape);
     let pointless = if distance.is_loopback() { Network::Pipelined } else { Network::None };
     for (operation, kind, left_out) in [
         (OPENRAFT, openraft, &[PIPELINED][..]),
         (OPENRAFT_09, openraft_09, &[TONIC, JSON_HTTP, BARE_SOCKET]),
         (RAFT_RS, &Kind::RaftRs, &[PIPELINED, JSON_HTTP]),
     ] {
+        if (options.vector && operation != OPENRAFT_09) || (options.pack && operation == RAFT_RS) {
+            continue;
+        }
         let networks = NETWORKS.iter().filter(|it| !left_out.contains(&it.0));
+        // One of these carries only text, and the other drops the payloads. So neither can carry a pack.
+        let networks =
+            networks.filter(|it| !(options.pack && [JSON_HTTP, BARE_SOCKET].contains(&it.0)));
         let networks = networks.filter(|it| it.1 != pointless);
         let clusters = networks.map(|&(name, it)| start(name, kind(it)));
         let mut clusters = clusters.collect::<Result<Vec<_>, _>>()?;
@@ -84,6 +103,8 @@ pub(crate) fn measure(
             let input = format!("{proposers} proposer{}", if proposers == 1 { "" } else { "s" });
             let input =
                 if options.bytes == 256 { input } else { format!("{input} of {}", options.bytes) };
+            let input = if options.vector { format!("{input}, vector") } else { input };
+            let input = if options.pack { format!("{input}, packed") } else { input };
             let load = Load { window: proposers.into(), bytes: options.bytes, time: plan.budget };
             add_rows(&mut clusters, operation, &input, load, plan, distance, report)?;
         }
