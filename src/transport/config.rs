@@ -78,6 +78,8 @@ pub struct TransportConfig {
     ///
     /// On the `message` stream it would delay heartbeats. But it may overtake a smaller proposal, which is still on
     /// its way there. With `usize::MAX`, and with groups, proposals keep their order.
+    ///
+    /// Only one such request passes in each round trip. So take `usize::MAX` if far followers forward many large proposals.
     pub large_bytes: usize,
     /// The longest request and the longest answer of a [call](super::Transport::call). 16 MiB by default, and at most 2 GiB.
     ///

@@ -290,6 +290,25 @@ fn a_member_that_mends_the_directory_of_the_last_old_etcd_holds_its_version() {
 }
 
 #[test]
+#[ignore = "needs RAFTWIRE_PEERS, etcd's own programs"]
+fn etcd_is_asked_to_hash_only_a_small_database() {
+    let cluster = Cluster::mixed(&[Program::Raftwire, Program::Etcd("3.7")], "3.7", &[]);
+    let hashes = || -> u64 {
+        let metrics = http_get(&cluster[2].client_address, "/metrics").1;
+        let name = "etcd_mvcc_hash_rev_duration_seconds_count ";
+        metrics.lines().find_map(|line| line.strip_prefix(name)).unwrap().parse().unwrap()
+    };
+    until_true("a hash", || hashes() > 0);
+    (0..10).for_each(|it| cluster[1].put(&format!("large{it}"), vec![it; 1 << 20]));
+    cluster[1].stop();
+    let before = hashes();
+    cluster[1].serve(Program::Raftwire);
+    // The member would ask 2 s after its start.
+    std::thread::sleep(std::time::Duration::from_secs(5));
+    assert_eq!(hashes(), before);
+}
+
+#[test]
 fn a_stranger_gets_no_copy_in_the_name_of_a_member() {
     let cluster = Cluster::start(&[]);
     cluster.leader();
