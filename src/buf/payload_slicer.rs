@@ -195,3 +195,27 @@ impl Drop for PayloadSlicer {
         self.pool.retire(std::mem::take(&mut self.copies), self.copies_live);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::buf::PoolConfig;
+
+    #[test]
+    fn copies_a_small_payload_only_below_its_fraction_of_the_block() {
+        let (len, pool) = (COPY_OUT_BYTES_MAX, Pool::new(PoolConfig::default()));
+        for (end, copied_bytes) in
+            [(COPY_OUT_FRACTION * len, 0), (COPY_OUT_FRACTION * len + 1, len)]
+        {
+            let mut slicer = PayloadSlicer::new(pool.clone());
+            let _held = slicer.only_payload(
+                &mut BytesMut::zeroed(end),
+                end,
+                Span { start: end - len, end },
+            );
+            assert_eq!(slicer.copied_bytes, copied_bytes as u64);
+            drop(slicer);
+            assert_eq!(pool.stats().live_bytes, copied_bytes, "the pool has the block of the copy");
+        }
+    }
+}

@@ -581,4 +581,20 @@ mod tests {
         let stats = pool.stats();
         assert_eq!((stats.free_bytes, stats.allocated_bytes), (2 * 4096, 2 * 4096));
     }
+
+    #[test]
+    fn charges_the_spare_room_of_a_list_or_shrinks_it() {
+        for (budget_bytes, capacity) in [(1200, 150), (1199, 100)] {
+            let pool = Pool::new(PoolConfig { budget_bytes, ..PoolConfig::default() });
+            let mut charge = Charge::new(&pool, 800).unwrap();
+            let mut list = Vec::<u64>::with_capacity(150);
+            charge.cover(&mut list, 100);
+            assert_eq!((list.capacity(), charge.bytes()), (capacity, 8 * capacity));
+        }
+    }
+
+    #[test]
+    fn the_default_budget_holds_the_largest_message_twice() {
+        assert_eq!(BUDGET_BYTES as u64, 2 * crate::codec::Limits::ETCD_BYTES_MAX);
+    }
 }

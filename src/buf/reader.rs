@@ -187,3 +187,13 @@ const fn gather(bytes: u64) -> u64 {
     let bits = bits & 0x0000_3fff_0000_3fff | (bits & 0x3fff_0000_3fff_0000) >> 2;
     bits & 0x0fff_ffff | (bits & 0x0fff_ffff_0000_0000) >> 4
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rejects_a_varint_that_does_not_end_after_its_key() {
+        assert_eq!(Reader::new(&[0x08, 0x80]).varint_after(0x08), None);
+    }
+}

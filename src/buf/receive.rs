@@ -310,3 +310,50 @@ impl Drop for ReceiveBuffer {
         self.slicer.pool.retire(std::mem::take(&mut self.block), self.slicer.shared_bytes);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::buf::PoolConfig;
+
+    const BLOCK_BYTES: usize = 4 << 10;
+
+    fn received() -> ReceiveBuffer {
+        ReceiveBuffer::new(Pool::new(PoolConfig {
+            block_bytes: BLOCK_BYTES,
+            ..PoolConfig::default()
+        }))
+    }
+
+    #[test]
+    fn keeps_a_block_with_much_room_or_with_many_bytes_to_move() {
+        for (have, room, fits) in [(0, 512, true), (511, 511, false), (512, 1, true)] {
+            let mut received = received();
+            assert!(received.next_block(1));
+            received.block.bytes.put_bytes(0, BLOCK_BYTES - room);
+            let _parsed = received.block.bytes.split_to(BLOCK_BYTES - room - have);
+            assert_eq!(received.fits(have + 1), fits, "{have} bytes, and room for {room}");
+        }
+    }
+
+    #[test]
+    fn leaves_a_block_that_is_far_too_large() {
+        for excess in [0, 1] {
+            let mut received = received();
+            received.block = received.pool().block(OVERSIZE * BLOCK_BYTES + excess, 0).unwrap();
+            assert_eq!(received.fits(1), excess == 0);
+        }
+    }
+
+    #[cfg(feature = "framed")]
+    #[test]
+    fn a_lent_buffer_stays_in_its_block_while_the_item_fits() {
+        let (mut received, mut buffer) = (received(), BytesMut::new());
+        for _ in 0..3 {
+            assert!(received.lend(&mut buffer, 3000));
+            assert_eq!(buffer.capacity() + received.block.bytes.capacity(), BLOCK_BYTES);
+            buffer.put_bytes(0, 100);
+        }
+        assert_eq!(received.stats().moved_bytes, 0);
+    }
+}

@@ -450,4 +450,45 @@ mod tests {
         }
         assert!(batch(100) < 4096);
     }
+
+    #[test]
+    fn keeps_a_buffer_at_the_limit_after_small_batches() {
+        let mut queue = WriteQueue::new();
+        queue.tail(BUFFER_BYTES_KEPT);
+        (0..=SMALL_BATCHES_MAX).for_each(|_| queue.clear());
+        assert_eq!(queue.buffer.len(), BUFFER_BYTES_KEPT);
+    }
+
+    #[test]
+    fn removes_written_bytes_once_there_are_enough() {
+        let mut queue = WriteQueue::new();
+        queue.put_later(COMPACT_BYTES_MIN + 1);
+        queue.advance(COMPACT_BYTES_MIN - 1);
+        assert_eq!(queue.used, COMPACT_BYTES_MIN + 1);
+        queue.advance(1);
+        assert_eq!(queue.used, 1);
+    }
+
+    #[cfg(feature = "net")]
+    #[test]
+    fn reserves_room_behind_the_queued_bytes() {
+        let mut queue = WriteQueue::new();
+        queue.put(&[0; 2000]);
+        queue.reserve(3000, 0);
+        assert_eq!(queue.memory(), 5000);
+    }
+
+    #[cfg(feature = "compression")]
+    #[test]
+    fn prepends_to_the_unwritten_bytes() {
+        for (written, expected) in [(1, "!bcd"), (3, "!d")] {
+            let mut queue = WriteQueue::new();
+            queue.refer_from(1);
+            queue.put_framing(b"ab");
+            queue.put_payload(&"cd".into());
+            queue.advance(written);
+            queue.prepend("!".into());
+            assert_eq!(queue.copy_to_bytes(queue.len()), expected);
+        }
+    }
 }

@@ -254,4 +254,11 @@ mod tests {
         check(MsgAppV2::new(CodecConfig::default()));
         check(MessageStream::new(CodecConfig::default()));
     }
+
+    #[test]
+    fn returns_the_source_of_the_inner_error() {
+        let not_text = std::ffi::CString::new([0xff]).unwrap().into_string().unwrap_err();
+        let error = FramedError::from(io::Error::other(not_text));
+        assert!(error.source().unwrap().is::<std::str::Utf8Error>());
+    }
 }

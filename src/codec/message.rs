@@ -178,3 +178,20 @@ impl<M: RaftMessage> Decoder<M> {
         (field, unparsed == LENGTH_BYTES)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::buf::Pool;
+    use crate::raftpb::Message;
+
+    #[test]
+    fn an_answer_takes_the_fast_path_until_an_error() {
+        let answer = [0, 0, 0, 0, 0, 0, 0, 2, 0x08, 4];
+        let mut decoder = Decoder::<Message>::new(CodecConfig::default());
+        assert!(decoder.read_entryless(&answer).is_some());
+        let mut too_long = BytesMut::from(&[0xff; 8][..]);
+        decoder.decode_from(&mut too_long, &mut PayloadSlicer::new(Pool::default())).unwrap_err();
+        assert!(decoder.read_entryless(&answer).is_none());
+    }
+}

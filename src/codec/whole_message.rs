@@ -207,3 +207,22 @@ impl PayloadSource for FramePayloads<'_> {
         Ok(Some(charge))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::raftpb::Message;
+
+    #[test]
+    fn a_heartbeat_takes_the_fast_path_unless_its_context_is_shared() {
+        for (len, is_fast) in [(SHARE_BYTES_MIN - 1, true), (SHARE_BYTES_MIN, false)] {
+            let (message_type, context) = (MessageType::HEARTBEAT, Some(vec![7; len].into()));
+            let message = Message { message_type, context, ..Message::default() };
+            let mut queue = WriteQueue::new();
+            let written = write_entryless(&message, &CodecConfig::default(), &mut queue);
+            assert_eq!(written.is_some(), is_fast);
+            #[cfg(feature = "net")]
+            assert!(queue.memory() <= 16 * SHARE_BYTES_MIN);
+        }
+    }
+}

@@ -611,4 +611,15 @@ mod tests {
         assert_eq!(body.finish(), Err(error));
         assert!(!body.is_over());
     }
+
+    #[test]
+    fn knows_the_bytes_left_only_from_a_length() {
+        let bodies = [Body::length(5), Body::none(), Body::chunked(), Body::until_close()];
+        assert_eq!(bodies.map(|body| body.bytes_left()), [Some(5), Some(0), None, None]);
+    }
+
+    #[test]
+    fn the_fast_path_reads_a_size_of_16_digits() {
+        assert_eq!(size_line(b"0000000000000012\r\n"), Some((18, 0x12)));
+    }
 }

@@ -153,3 +153,16 @@ impl fmt::Display for BodyErrorKind {
 }
 
 impl std::error::Error for BodyError {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_in_a_head_says_what_is_wrong_and_where() {
+        assert_eq!(
+            HeadError::new(HeadErrorKind::Method, 3).to_string(),
+            "invalid HTTP method at byte 3"
+        );
+    }
+}

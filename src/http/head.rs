@@ -633,4 +633,14 @@ mod tests {
             assert!(out.is_empty());
         }
     }
+
+    #[cfg(feature = "net")]
+    #[test]
+    fn each_status_below_200_is_interim_except_an_upgrade() {
+        for (status, is_interim) in [(100, true), (101, false), (199, true), (200, false)] {
+            let (reason, headers) = Default::default();
+            let head = ResponseHead { status, reason, minor_version: 1, headers };
+            assert_eq!(head.is_interim(), is_interim, "{status}");
+        }
+    }
 }

@@ -188,4 +188,12 @@ mod tests {
         assert!(found.is_empty());
         found.append("a", b"\xff tabs\tas well").unwrap();
     }
+
+    #[test]
+    fn is_empty_only_without_a_header() {
+        assert!(Headers::default().is_empty());
+        assert!(
+            !Headers::parsed(&[httparse::Header { name: "a", value: b"" }]).unwrap().is_empty()
+        );
+    }
 }

@@ -465,3 +465,39 @@ fn read_ids(
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::raftpb::{Message, Wire};
+
+    fn decode(bytes: &'static [u8], dialect: Dialect) -> Option<Message> {
+        let reader = ProtoReader::new(Reader::new(bytes));
+        decode_message(reader, dialect, &mut SharedPayloads::new(&bytes.into())).ok()
+    }
+
+    #[test]
+    fn a_usual_entry_takes_the_fast_path() {
+        assert!(read_usual_entry(Reader::new(&[0x08, 0, 0x10, 1, 0x18, 2, 0x22, 1, 7])).is_some());
+    }
+
+    #[test]
+    fn field_16_must_be_a_number_only_for_raft_rs() {
+        let empty_bytes = &[0x82, 0x01, 0];
+        assert_eq!(decode(empty_bytes, Dialect::V3_6), Some(Message::default()));
+        assert_eq!(decode(empty_bytes, Dialect::RaftRs), None);
+    }
+
+    #[test]
+    fn keeps_an_empty_snapshot_only_for_raft_rs() {
+        assert!(decode(&NO_SNAPSHOT, Dialect::V3_4).unwrap().snapshot.is_none());
+        assert!(decode(&NO_SNAPSHOT, Dialect::RaftRs).unwrap().snapshot.is_some());
+    }
+
+    #[test]
+    fn limits_the_ids_of_a_conf_state_outside_of_a_stream() {
+        let voters = [0x08, 1].repeat(CONF_STATE_IDS_MAX + 1);
+        let error = ConfState::decode(&voters.into()).unwrap_err();
+        assert!(matches!(error.kind, DecodeErrorKind::Limit { .. }), "{error}");
+    }
+}

@@ -689,3 +689,18 @@ impl Body for ConfChangeV2 {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn predicts_the_length_of_a_hard_state() {
+        let state = HardState { term: 1, vote: MemberId(300), commit: 1 << 20 };
+        for dialect in Dialect::ETCD {
+            let mut out = Vec::new();
+            state.put_body(dialect, &mut out);
+            assert_eq!(state.body_len(dialect), out.len());
+        }
+    }
+}

@@ -201,7 +201,9 @@ const fn words(window: u128) -> [u64; 2] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raftpb::{Dialect, Entry, ProtoReader, Wire, decode::read_entry};
+    use crate::raftpb::{
+        Dialect, Entry, Message, ProtoReader, RaftMessage, Wire, decode::read_entry,
+    };
     use bytes::Bytes;
 
     /// Places an entry in a frame, after three other bytes and its length.
@@ -218,8 +220,8 @@ mod tests {
                 for start in [0, 1, 126, 127, 16_383, 1 << 21, (1 << 28) - 3] {
                     let first = if dialect == Dialect::V3_7 { 0x10 } else { 0x08 };
                     let mut template = EntryTemplate::new(first, term, start).unwrap();
-                    for (index, data_len) in
-                        (start..start + 300).zip([0, 1, 127, 128, 300, 20_000].iter().cycle())
+                    for (index, data_len) in (start..start + 300)
+                        .zip([0, 1, 127, 128, 300, 1 << 14, 20_000].iter().cycle())
                     {
                         let data = Some(Bytes::from(vec![7; *data_len]));
                         let entry = Entry { term, index, data, ..Entry::default() };
@@ -270,5 +272,29 @@ mod tests {
         wrong[10] += 1;
         assert_eq!(template.match_entry(&wrong, 3), None, "another length");
         assert!(EntryTemplate::new(0x08, 1 << 40, 1 << 40).is_none());
+    }
+
+    #[test]
+    fn does_not_take_the_fourth_byte_of_a_length_for_data() {
+        let entry =
+            Entry { data: Some(vec![0; 1 << 21].into()), ..Entry::default() }.encode(Dialect::V3_4);
+        let (bytes, _) = placed(&entry[..entry.len() - 1]);
+        assert_eq!(EntryTemplate::new(0x08, 0, 0).unwrap().match_entry(&bytes, 3), None);
+    }
+
+    #[test]
+    fn advances_to_the_next_entry_until_its_fields_are_too_long() {
+        // This term leaves two bytes for the index.
+        let term = 1 << 56;
+        for advance in [EntryTemplate::advance, EntryTemplate::advance_local] {
+            let mut template = EntryTemplate::new(0x08, term, 126).unwrap();
+            for index in 127..130 {
+                assert!(advance(&mut template));
+                assert!(template.is_for(0x08, term, index));
+                let entry = Entry { term, index, data: Some(Bytes::new()), ..Entry::default() };
+                assert!(template.matches(&Message::entry(&entry)));
+            }
+            assert!(!advance(&mut EntryTemplate::new(0x08, term, 16_383).unwrap()));
+        }
     }
 }

@@ -211,7 +211,7 @@ mod tests {
 
     #[test]
     fn rejects_keys_that_cannot_be() {
-        for bytes in [&[0x00][..], &[0x0e], &[0x0f], &[0x80, 0x80, 0x80, 0x80, 0x10]] {
+        for bytes in [&[0x00][..], &[0x02, 0], &[0x0e], &[0x0f], &[0x80, 0x80, 0x80, 0x80, 0x10]] {
             assert_eq!(skip(bytes), Err((Key, 0)), "{bytes:x?}");
         }
         assert_eq!(skip(&[0xf8, 0xff, 0xff, 0xff, 0x0f, 0]), Ok((536_870_911, 0)));

@@ -316,3 +316,16 @@ impl RaftMessage for Message {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn extras_with_equal_numbers_are_not_empty() {
+        for [request_snapshot, deprecated_priority, commit_term] in [[1, 1, 0], [0, 1, 1]] {
+            let extras = Extras { request_snapshot, deprecated_priority, commit_term, priority: 0 };
+            assert!(!extras.is_empty());
+        }
+    }
+}

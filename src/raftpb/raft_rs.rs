@@ -201,3 +201,21 @@ impl From<ConfState> for eraftpb::ConfState {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_keeps_all_fields() {
+        let [voters, learners, voters_outgoing, learners_next] =
+            [1, 2, 3, 4].map(|id| vec![MemberId(id)]);
+        let conf_state =
+            ConfState { voters, learners, voters_outgoing, learners_next, auto_leave: true };
+        let metadata = SnapshotMetadata { conf_state, index: 5, term: 6 };
+        let snapshot = Snapshot { data: Some("data".into()), metadata };
+        let mut message = eraftpb::Message::default();
+        message.set_snapshot(snapshot.clone().into());
+        assert_eq!(RaftMessage::snapshot(&message).as_deref(), Some(&snapshot));
+    }
+}

@@ -284,3 +284,21 @@ pub struct ConfChangeV2 {
     /// Field 3.
     pub context: Option<Bytes>,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn entries_return_their_list() {
+        assert_eq!(Entries::from(vec![Entry::default()]).into_vec(), [Entry::default()]);
+    }
+
+    #[test]
+    fn a_snapshot_with_only_an_index_or_a_term_is_not_empty() {
+        for (index, term) in [(1, 0), (0, 1)] {
+            let metadata = SnapshotMetadata { index, term, ..SnapshotMetadata::default() };
+            assert!(!Snapshot { data: None, metadata }.is_empty());
+        }
+    }
+}

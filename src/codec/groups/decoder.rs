@@ -152,3 +152,33 @@ impl<M: RaftMessage> Decoder<M> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::buf::Pool;
+    use crate::raftpb::Message;
+
+    #[test]
+    fn needs_the_next_byte_of_a_prefix_and_then_what_the_inner_frame_needs() {
+        for (bytes, needed) in [
+            (&[APP_ENTRIES, 9, 3][..], 4),
+            (&[APP_ENTRIES, 9, 3, 4, 2, 12, msgappv2::APP_ENTRIES], 9),
+            (&[MESSAGE, 9], 8),
+        ] {
+            let mut decoder = Decoder::<Message>::new(CodecConfig::default());
+            let mut slicer = PayloadSlicer::new(Pool::default());
+            assert_eq!(decoder.decode_any(&mut bytes.into(), &mut slicer), Ok(None));
+            assert_eq!(decoder.needed(), Need::Bytes(needed));
+        }
+    }
+
+    #[test]
+    fn a_stream_that_ends_after_a_prefix_is_truncated() {
+        let mut decoder = Decoder::<Message>::new(CodecConfig::default());
+        let mut received = ReceiveBuffer::new(Pool::default());
+        received.parts().0.extend([MESSAGE, 9]);
+        assert_eq!(decoder.decode(&mut received), Ok(None));
+        assert_eq!(decoder.finish(&received).unwrap_err().kind, DecodeErrorKind::Truncated);
+    }
+}

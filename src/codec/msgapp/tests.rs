@@ -199,3 +199,43 @@ fn limits_apply_before_the_bytes_arrive() {
         }
     }
 }
+
+#[test]
+fn each_frame_may_reach_its_limit_but_not_exceed_it() {
+    let bytes = frame(&[(5, 7)]);
+    for excess in [0, 1] {
+        let mut config = CodecConfig::default();
+        config.limits.frame_bytes_max = bytes.len() as u64 - excess;
+        assert_eq!(decode(&config, &bytes.repeat(2), 1).1.is_ok(), excess == 0);
+        let (mut encoder, mut queue) = (Encoder::new(config, TERM), WriteQueue::new());
+        for _ in 0..2 {
+            let encoded = encoder.encode(&message(6, vec![entry(7, None)]), &mut queue);
+            assert_eq!(encoded.is_ok(), excess == 0);
+        }
+    }
+}
+
+#[test]
+fn accepts_the_last_index() {
+    let bytes = frame(&[(5, u64::MAX - 1), (5, u64::MAX)]);
+    assert_eq!(decode(&config(), &bytes, 1).1, Ok(Deviations::default()));
+}
+
+#[test]
+fn an_error_has_the_offset_of_its_entry() {
+    for bytes in [frame(&[(4, 7)]), frame(&[(5, u64::MAX), (5, 0)])] {
+        assert_eq!(decode(&config(), &bytes, 1).1.unwrap_err().offset, 16);
+    }
+}
+
+#[cfg(feature = "net")]
+#[test]
+fn is_within_entries_from_the_count_to_the_last_byte() {
+    let bytes = frame(&[(5, 7)]);
+    for arrived in 0..=bytes.len() {
+        let mut decoder = Decoder::<Message>::new(config(), TERM);
+        let mut slicer = PayloadSlicer::new(Pool::default());
+        decoder.decode_any(&mut bytes[..arrived].into(), &mut slicer).unwrap();
+        assert_eq!(decoder.is_within_entries(), (8..bytes.len()).contains(&arrived));
+    }
+}

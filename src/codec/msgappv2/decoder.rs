@@ -504,3 +504,6 @@ impl<M: RaftMessage> Decoder<M> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

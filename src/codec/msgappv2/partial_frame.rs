@@ -172,3 +172,24 @@ impl<E> PartialFrame<E> {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::buf::{Pool, PoolConfig};
+
+    #[test]
+    fn doubles_a_large_list_as_far_as_the_budget_allows() {
+        let pool = Pool::new(PoolConfig { budget_bytes: 50_000, ..PoolConfig::default() });
+        let (slicer, vecs) = (PayloadSlicer::new(pool.clone()), VecPool::<u64>::new());
+        let mut frame = PartialFrame::new(10_000, 1, Deviations::default());
+        for (more, capacity) in [(3000, 3000), (1, 6000), (1, 6001)] {
+            assert_eq!(frame.make_room(more, &slicer, &vecs), Ok(()));
+            assert_eq!(frame.entries.capacity(), capacity);
+            assert_eq!(pool.stats().allocated_bytes, 8 * capacity);
+            frame.entries.resize(capacity, 0);
+        }
+        let _other = Charge::new(&pool, 1900).unwrap();
+        assert_eq!(frame.make_room(100, &slicer, &vecs), Err(800), "only the growth is missing");
+    }
+}

@@ -172,3 +172,16 @@ fn agrees_with_the_decoder_on_the_smallest_limits() {
     let (_, end) = decode(MsgAppV2, &config, &app_entries(&[], 0));
     assert_eq!(parts(end), (limit(17, 16), "AppEntries.length", 1));
 }
+
+#[test]
+fn a_message_may_reach_its_limits_but_not_exceed_them() {
+    let message = app(2, 9, vec![entry(2, 10), entry(2, 11)]);
+    let mut config = CodecConfig::default();
+    let bytes = encoded(&message, config.clone());
+    config.limits.message_bytes_max = bytes.len() as u64 - MESSAGE_AT;
+    config.limits.entries_max = 2;
+    assert_eq!(encoded(&message, config.clone()), bytes);
+    assert!(decode(MessageStream, &config, &bytes).1.is_ok());
+    config.limits.entries_max = 1;
+    assert_eq!(parts(decode(MessageStream, &config, &bytes).1).0, limit(2, 1));
+}
