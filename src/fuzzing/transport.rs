@@ -35,9 +35,16 @@ const WITH_GROUPS: u8 = 0xf0;
 /// Received messages with their groups. Without groups, the group is 0.
 type Messages = Vec<(GroupId, Message)>;
 
-/// Returns the runtime of all targets. It has no real sockets.
+/// The runtime of all targets. It has no real sockets.
+///
+/// Its clock advances only while all tasks wait. So a timeout takes no time, and a busy machine causes none.
+/// Only one thread may use it at a time, because the clock does not wait for other threads.
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
-    Builder::new_current_thread().enable_time().build().expect("a thread needs nothing")
+    Builder::new_current_thread()
+        .enable_time()
+        .start_paused(true)
+        .build()
+        .expect("a thread needs nothing")
 });
 
 pub(super) fn server_connection(input: &[u8], env: &Env) {
