@@ -73,7 +73,8 @@ run_target() (
     shift
     mkdir -p "fuzz/artifacts/$name"
     export ASAN_OPTIONS="detect_odr_violation=0:${ASAN_OPTIONS:-}"
-    "$build_folder/$host/release/$name" -artifact_prefix="fuzz/artifacts/$name/" "$@"
+    # By default, libFuzzer reports an endless loop only after 20 minutes. OSS-Fuzz also allows 25 seconds.
+    "$build_folder/$host/release/$name" -timeout=25 -artifact_prefix="fuzz/artifacts/$name/" "$@"
 )
 
 # dictionary TARGET: makes a dictionary of the words on stdin, and prints its path.

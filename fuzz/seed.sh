@@ -5,6 +5,8 @@ set -eu
 # shellcheck source=fuzz/env.sh
 . "$(dirname "$0")/env.sh"
 
+[ $# -eq 0 ] || refuse "usage: fuzz/seed.sh. It takes no arguments, and rewrites the corpora of all targets."
+
 # merge FOLDER...: adds the inputs that cover new code. `cargo fuzz cmin` keeps several times as many files.
 merge() {
     run_target "$target" "$smaller/$target" "$@" -set_cover_merge=1 -use_counters=0
