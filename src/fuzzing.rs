@@ -77,6 +77,8 @@ pub const TARGETS: &[(&str, Body)] = &[
     ("call_frames", calls::frames),
     #[cfg(feature = "compression")]
     ("packs", packs::packs),
+    #[cfg(feature = "secret")]
+    ("secret_proof", crate::transport::secret::fuzzing::secret_proof),
     #[cfg(feature = "tls-no-provider")]
     ("certificates", crate::tls::fuzzing::certificates),
 ];

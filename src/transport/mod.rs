@@ -158,7 +158,7 @@ mod receive;
 mod remotes;
 #[cfg(feature = "secret")]
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
-mod secret;
+pub(crate) mod secret;
 mod send;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 mod shared;

@@ -3,6 +3,8 @@
 //! Each connection begins with SCRAM-SHA-256, in the headers of two greetings. `scram.rs` computes the proofs, `prover.rs`
 //! is the side that dials, and `gate.rs` the side that accepts. None of them does I/O.
 
+#[cfg(feature = "__fuzzing")]
+pub(crate) mod fuzzing;
 mod gate;
 mod prover;
 mod scram;
