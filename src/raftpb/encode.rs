@@ -703,4 +703,18 @@ mod tests {
             assert_eq!(state.body_len(dialect), out.len());
         }
     }
+
+    #[cfg(feature = "raft-rs")]
+    #[test]
+    fn has_room_for_the_largest_number_in_each_field() {
+        use protobuf::Message as _;
+        let mut expected = Vec::new();
+        for number in [2, 3, 4, 5, 6, 8, 15, 13, 11, 14] {
+            put_number(&mut expected, number, u64::MAX);
+        }
+        let message = raft_proto::eraftpb::Message::parse_from_bytes(&expected).unwrap();
+        let mut out = Vec::new();
+        encode_message(&message, Dialect::RaftRs, NewFields::Refuse, &mut out).unwrap();
+        assert_eq!(out, expected);
+    }
 }

@@ -47,8 +47,8 @@ impl Stream {
 #[test]
 fn a_frame_with_the_next_entry_takes_the_fast_path() {
     let mut stream = Stream::new();
-    for index in 1..4 {
-        let bytes = frame(index, &[40]);
+    for (index, len) in [(1, 3), (2, 40), (3, 300)] {
+        let bytes = frame(index, &[len]);
         assert!(stream.decoder.find_single(&bytes).is_some());
         let message = stream.decode(&bytes).unwrap().unwrap().message;
         assert_eq!((message.index, message.commit), (index, index));
