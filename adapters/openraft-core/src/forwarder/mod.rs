@@ -137,6 +137,7 @@ enum Failure {
     Passing(Error),
 }
 
+#[doc(hidden)]
 impl<R: Release, T: Send + 'static> Forwarder<R, T> {
     /// From now on the group also takes the requests of other nodes.
     pub fn new(link: Arc<Link<R>>, local: Arc<dyn Local<R, T>>, responses: Coder<T>) -> Self {

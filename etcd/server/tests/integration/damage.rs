@@ -304,6 +304,7 @@ fn etcd_is_asked_to_hash_only_a_small_database() {
     let before = hashes();
     cluster[1].serve(Program::Raftwire);
     // The member would ask 2 s after its start.
+    #[allow(clippy::disallowed_methods, reason = "no event shows that nothing was asked")]
     std::thread::sleep(std::time::Duration::from_secs(5));
     assert_eq!(hashes(), before);
 }
