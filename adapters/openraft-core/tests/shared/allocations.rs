@@ -33,12 +33,18 @@ fn under_load_a_follower_adds_one_allocation_and_those_of_the_copies() {
             Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
         let (_lan, nodes) = runtime.block_on(on_lan(2, &Config::default(), |_| {}));
         let commands = || (0..WRITES).map(|_| put("key", "value"));
-        let direct =
-            || runtime.block_on(try_join_all(commands().map(|it| nodes[0].raft.client_write(it))));
-        let forwarded =
-            || runtime.block_on(try_join_all(commands().map(|it| nodes[1].forwarder.write(it))));
+        let direct = || {
+            runtime
+                .block_on(try_join_all(commands().map(|it| nodes[0].raft.client_write(it))))
+                .unwrap()
+        };
+        let forwarded = || {
+            runtime
+                .block_on(try_join_all(commands().map(|it| nodes[1].forwarder.write(it))))
+                .unwrap()
+        };
         let (direct, forwarded) =
-            (allocations(4, || _ = direct().unwrap()), allocations(4, || _ = forwarded().unwrap()));
+            (allocations(4, || _ = direct()), allocations(4, || _ = forwarded()));
         let added = (forwarded.saturating_sub(direct) / 4 + WRITES / 2) / WRITES;
         assert!(added <= 6, "{forwarded} against {direct} in 4 times {WRITES} writes");
     });
