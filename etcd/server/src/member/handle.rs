@@ -130,21 +130,8 @@ impl Member {
     }
 
     /// Waits until this member has all writes that were acknowledged before the call.
-    ///
-    /// As in etcd, the wait lasts up to two request timeouts while the log hangs.
-    /// It has no limit while the database hangs.
     pub(crate) async fn read(&self) -> Result<(), Error> {
-        let mut is_first = true;
-        let read = loop {
-            let read = self.in_time(self.server.node.read()).await.and_then(|read| Ok(read?));
-            match read {
-                Err(Error::Timeout) if self.sickness() == Some(Sickness::HungDatabase) => {}
-                Err(Error::Timeout) if is_first && self.health.condition().hangs() => {
-                    is_first = false
-                }
-                read => break read,
-            }
-        };
+        let read = self.outlast_stall(|| async { Ok(self.server.node.read().await?) }).await;
         read.inspect_err(|_| match self.status().leader {
             Some(_) => self.counters.slow_reads.inc(),
             None => self.counters.failed_reads.inc(),
@@ -163,6 +150,26 @@ impl Member {
             }
         }
         Ok(())
+    }
+
+    /// Like [`in_time`](Self::in_time), but repeats `attempt` while this member's disk hangs.
+    ///
+    /// As in etcd, the wait lasts up to two request timeouts while the log hangs.
+    /// It has no limit while the database hangs.
+    pub(crate) async fn outlast_stall<T, F>(&self, attempt: impl Fn() -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let mut is_first = true;
+        loop {
+            match self.in_time(attempt()).await.and_then(|answer| answer) {
+                Err(Error::Timeout) if self.sickness() == Some(Sickness::HungDatabase) => {}
+                Err(Error::Timeout) if is_first && self.health.condition().hangs() => {
+                    is_first = false
+                }
+                answer => return answer,
+            }
+        }
     }
 
     /// Limits the time of a wait for the member. Its thread answers nobody while its disk hangs.

@@ -80,7 +80,7 @@ impl LeaderClient {
         F: Future<Output = Result<T, Error>>,
         G: Future<Output = Option<Result<T, Error>>>,
     {
-        let answer = async {
+        let answer = || async {
             loop {
                 match here().await {
                     Err(Error::NotLeader) => {}
@@ -92,7 +92,7 @@ impl LeaderClient {
                 }
             }
         };
-        self.member.in_time(answer).await?
+        self.member.outlast_stall(answer).await
     }
 
     /// Posts a request to the leader.

@@ -556,3 +556,19 @@ fn jitter_and_slow_disks_cause_no_election_except_for_a_few_handovers() {
     // The pause of each member doubles, so it hands over at most nine times in its first hour.
     assert_of_runs((1..=27 * runs.len() as u64).contains(&handovers), "none or too many handovers");
 }
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_renewal_at_a_hung_leader_outlasts_the_request_timeout() {
+    run_seeds(2, |_| {
+        with_cluster(Plan::quiet(3), async |cluster| {
+            let leader = roles(cluster).0;
+            let client = &mut Client { patience: ms(13_000), ..Client::at(cluster, leader.number) };
+            grant(client, 1, 60).await;
+            hang(leader, Area::Log, ms(10_000));
+            // The member notices the stall only when it writes.
+            let _ = write(&mut Client { patience: ms(500), ..client.clone() }).await;
+            assert_eq!(renew(client, 1).await.unwrap(), 60);
+        });
+    });
+}
