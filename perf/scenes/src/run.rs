@@ -118,8 +118,10 @@ impl<'a> Run<'a> {
         sleep(BEFORE);
         // On a busy machine the leader may have changed.
         self.choose_leader()?;
+        // Count from the planned end. Otherwise a program would gain the time that it takes to stop.
+        let planned = self.scene.events.iter().map(|it| it.at + it.length).max();
+        let ended = Instant::now() + planned.unwrap_or_default();
         self.cause_events()?;
-        let ended = Instant::now();
         let unserved = patiently(self.scene.patience(), || self.all_serve()).err();
         let recovery_ms = u64::try_from(ended.elapsed().as_millis())?;
         sleep(AFTER);
