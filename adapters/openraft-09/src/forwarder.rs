@@ -36,7 +36,7 @@ impl<C: RaftTypes> Own<C> {
     }
 }
 
-/// No error shows that a command is in no log. This release also returns `ForwardToLeader` for an entry that it has sent
+/// After any error, the command may still commit. openraft 0.9 also returns `ForwardToLeader` for an entry that it has sent
 /// and then removed from its own log.
 fn unknown(error: impl ToString) -> NotWritten {
     NotWritten::Unknown(error.to_string())

@@ -102,7 +102,7 @@ impl Host {
                 async move {
                     match forwarded {
                         Ok(forwarded) => forwarded.answer(name, request).await,
-                        // After an empty answer the caller sends each write singly, and then gets the text.
+                        // An empty answer makes the caller resend each write separately. Those calls return the error message.
                         Err(_) if name == WRITES => Ok(Bytes::new()),
                         Err(text) if name == REST => Err(text.into()),
                         Err(text) => Ok(Answer::refused(text, false).into_bytes()),

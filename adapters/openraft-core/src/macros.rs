@@ -322,7 +322,7 @@ macro_rules! define_forwarder {
                 self
             }
 
-            /// Lets commands that wait together share one entry while this node leads. `None` ends that. It holds for all clones.
+            /// Lets concurrent commands share one entry while this node leads. `None` turns packing off. The setting applies to all clones.
             ///
             /// **All nodes must be able to apply a pack before you call this.** The commands of a pack have the same log id.
             pub fn set_packing(&self, packing: Option<$crate::Packing<C::D, C::R>>) {

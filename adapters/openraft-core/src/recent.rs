@@ -9,10 +9,10 @@ use std::collections::VecDeque;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// A follower that is further behind encodes its entries again.
+/// The size limit of this cache. For a follower that lags by more, the leader encodes the entries again.
 const BYTES_MAX: usize = 2 << 20;
 
-/// A smaller entry that comes alone is encoded again for each follower, because that is cheaper than a timer.
+/// A single entry below this size does not start the cache's expiry timer. The leader encodes it again for each follower.
 const LONE_BYTES_MIN: usize = 4 << 10;
 
 /// All entries are dropped after this time. Otherwise each idle group would keep those of a follower that is down.
@@ -42,7 +42,7 @@ impl<R: Release> Link<R> {
     ) -> Result<Encoded, BoxError> {
         let last = append.entries.last().filter(|_| !R::data_coder(self.codec.commands).is_bytes);
         let is_single = append.entries.len() == 1;
-        // A follower waits for this lock while another one encodes the entries that it needs itself.
+        // The lock is held during encoding, so that the task for a second follower waits and then reuses the result.
         let mut recent = last.and_then(|last| Some(self.recent()).filter(|it| it.concerns(last)));
         let encoded = self.codec.append_with(message_type, append, recent.as_deref_mut());
         if let Some(recent) =
@@ -76,7 +76,7 @@ impl<R: Release> Recent<R> {
         self.followers > 1 && R::split_log_id(&R::entry_id(last)).1 >= self.start()
     }
 
-    /// Returns the entry with this id. Calls `encode` unless an earlier follower has done so.
+    /// Returns the encoded entry with this log id. Calls `encode` only if the entry is not cached.
     #[inline]
     pub(crate) fn take(
         &mut self,

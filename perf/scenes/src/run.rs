@@ -118,7 +118,7 @@ impl<'a> Run<'a> {
         sleep(BEFORE);
         // On a busy machine the leader may have changed.
         self.choose_leader()?;
-        // Count from the planned end. Otherwise a program would gain the time that it takes to stop.
+        // Measure recovery from the planned end of the events. Otherwise a slow shutdown would make the recovery look shorter.
         let planned = self.scene.events.iter().map(|it| it.at + it.length).max();
         let ended = Instant::now() + planned.unwrap_or_default();
         self.cause_events()?;

@@ -91,9 +91,9 @@ struct Link<'a> {
     is_inside: bool,
     change: Change<'a>,
     passed: usize,
-    /// A header has changed, perhaps only in its spaces.
+    /// Whether the fuzzer has changed any byte of a header, including whitespace.
     is_damaged: bool,
-    /// The message inside of a header has changed.
+    /// Whether the fuzzer has changed the SCRAM message inside a header.
     is_forged: bool,
 }
 

@@ -15,10 +15,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// If a leader is too old for batches, or its limit is too low, the writes go singly for this long.
+/// How long a follower sends single writes after a leader has rejected a batch as unsupported or too large.
 const SINGLY_FOR: Duration = Duration::from_secs(10);
 
-/// An answer with the text of an error may have so many bytes, whatever the limit for calls is.
+/// The extra bytes that each answer may use for an error message, beyond the size limit of a call.
 const TEXT_BYTES_MAX: usize = 32 << 10;
 
 impl<R: Release, T: Send + 'static> Forwarder<R, T> {
@@ -170,7 +170,7 @@ fn detach<T>(bytes: Bytes, coder: &Coder<T>) -> Bytes {
     if coder.write.is_none() { Bytes::copy_from_slice(&bytes) } else { bytes }
 }
 
-/// Runs the application's format for one write, so that a panic does not fail the others.
+/// Turns a panic in the application's encoder or decoder into an error, so that only one write of the batch fails.
 fn catch_panic<T>(run: impl FnOnce() -> Result<T, BoxError>) -> Result<T, BoxError> {
     catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|_| Err("the format has panicked".into()))
 }

@@ -6,7 +6,7 @@
 //! A remote call allocates, so the leader passes its own commands directly to its raft. If that is not possible, the leader
 //! calls itself like any other node. So a command has the same limits and errors on all nodes.
 //!
-//! A write that begins while others are under way first takes the [`queue`].
+//! If other writes are in progress, a new write joins a batch in the [`queue`].
 
 mod batch_call;
 mod packing;
@@ -40,7 +40,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 
-/// A larger command gets a call of its own, because a batch would copy it.
+/// A command above this size is forwarded in its own call, to avoid copying it into a batch.
 const BATCHED_BYTES_MAX: usize = 16 << 10;
 
 /// The size of a block of the outbox. Each forwarder that has sent a command keeps one.
@@ -108,9 +108,9 @@ struct Shared<R: Release, T> {
     responses: Coder<T>,
     /// How many writes of this node have not returned.
     writing: AtomicUsize,
-    /// Whether this node led at the last look-up. A write is prepared for that case.
+    /// Whether this node was the leader at the last check. If so, new commands are prepared for the local raft.
     was_leading: AtomicBool,
-    /// It needs no limit, because its task never waits for raft, and drops the writes that were cancelled.
+    /// The writes that wait for a batch. The channel is unbounded, because its receiver empties it without waiting for raft.
     queue: mpsc::UnboundedSender<Waiting<R, T>>,
     /// The block into which small commands for another node are copied.
     outbox: Mutex<BytesMut>,
@@ -223,7 +223,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
         self.encode(command).map(Checked::Encoded)
     }
 
-    /// Encodes a command for another node. The bytes leave the spare buffer, because a call may hold them for long.
+    /// Encodes a command for another node. Copies the result out of the pooled buffer, which a slow call would otherwise block.
     fn encode(&self, command: &R::Command) -> Result<Bytes, Error> {
         let commands = &self.shared.link.codec.commands;
         let bytes = commands.for_leader(command)?;
@@ -265,7 +265,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
     }
 
     async fn send_alone(&self, command: Bytes, start: Instant) -> Result<(R::LogId, T), Error> {
-        // The box keeps the future of each other write small.
+        // This future is large. Without the box, it would also enlarge the future of every local write.
         let (leader, answer) = Box::pin(self.ask_leader(Some(command), start)).await?;
         self.read_response(&leader, answer)
     }

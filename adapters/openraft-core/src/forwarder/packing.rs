@@ -4,10 +4,10 @@ use super::{Answers, NotWritten, Shared, Written};
 use crate::release::Release;
 use std::fmt;
 
-/// The commands of one entry have at most so many bytes together.
+/// The maximum total size of the commands that share one entry.
 const PACK_BYTES_MAX: usize = 32 << 10;
 
-/// A larger command gets its own entry. Checking it again as a part of a pack would cost more than the entry does.
+/// A command above this size is not packed, because packing would copy and check it a second time.
 const PACKED_BYTES_MAX: usize = PACK_BYTES_MAX / 8;
 
 /// How commands of type `C` share one entry, and how their responses of type `T` are told apart.
@@ -41,13 +41,13 @@ pub struct Packing<C, T> {
 
 impl<C, T> Packing<C, T> {
     /// `pack` makes one command of two or more. `unpack` gets the response to that command and their number.
-    /// It returns the response to each, in their order. If it returns another number, these writes fail, but are applied.
+    /// It must return one response per command, in order. Otherwise the callers get an error, although their commands were applied.
     #[must_use]
     pub const fn new(pack: fn(Vec<C>) -> C, unpack: fn(T, usize) -> Vec<T>) -> Self {
         Self { pack, unpack }
     }
 
-    /// Passes the result of an entry on, once for each of its `count` commands.
+    /// Splits the result of an entry with `count` commands, and calls `answer` once for each command.
     fn share<L: Clone>(self, written: Written<L, T>, count: usize, answer: Answers<'_, L, T>) {
         let error = match written {
             Ok((log_id, response)) if count > 1 => match (self.unpack)(response, count) {

@@ -1,4 +1,4 @@
-//! Divides the answers of a batch if they exceed the limit of a call together.
+//! Splits the answers of a batch into parts if their total size exceeds the limit of one call.
 //!
 //! Nobody knows the size of a response before its command is applied. So the leader keeps what does not fit, and the caller
 //! fetches it with further calls. Each part ends with the ticket for the next one, or with the ticket 0.
@@ -17,7 +17,7 @@ const LAST: Ticket = [0; TICKET_BYTES];
 /// The leader drops the remaining answers if their caller does not ask for the next part within this time.
 const KEPT_FOR: Duration = Duration::from_secs(60);
 
-/// While the other batches keep more bytes, the leader drops the one that has waited longest.
+/// The size limit for unfetched answers, excluding the newest batch. Above it, the leader drops the oldest batch.
 const KEPT_BYTES_MAX: usize = 256 << 20;
 
 /// The answers that callers have not fetched yet, the oldest first.
@@ -46,7 +46,7 @@ impl Parts {
             rest.answers.extend_from_slice(&LAST);
             return Bytes::from(rest.answers).slice(rest.fetched..);
         }
-        // With a counter, a restarted leader could give a caller the responses of another batch.
+        // The ticket is random. A counter would repeat after a restart, and a caller could get the responses of another batch.
         let ticket = fastrand::u64(1..).to_be_bytes();
         let part = [&left[..rest.part_bytes], &ticket].concat();
         rest.fetched += rest.part_bytes;

@@ -1,7 +1,7 @@
 //! Gathers the writes that begin together into batches. A batch has one timer, and one look-up of the leader.
 //!
 //! No write waits for a later one, or for the answer to an earlier one. A batch makes only one attempt. If the leader has
-//! not taken a command, its caller goes on alone, and so needs no other rules for trying again.
+//! refused a command, the caller retries it as a single write.
 
 use super::{Forwarder, NotWritten, Shared, lock};
 use crate::error::Error;
@@ -27,7 +27,7 @@ pub(super) struct Waiting<R: Release, T> {
 
 /// A command that has passed the check of its format.
 pub(super) enum Checked<C> {
-    /// For the raft of this node. The number is its encoded length.
+    /// A command for the local raft, and its encoded length.
     Own(C, usize),
     Encoded(Bytes),
 }
@@ -85,7 +85,8 @@ pub(super) async fn run<R: Release, T: Send + 'static>(
     }
 }
 
-/// Lets the tasks that are ready add their writes. A runtime with several threads would run this task right after the first.
+/// Yields once, so that other ready tasks can add their writes to the batch.
+/// A multi-threaded runtime would otherwise start the batch right after its first write.
 ///
 /// tokio's `yield_now` would also poll the sockets.
 async fn let_others_run() {
@@ -173,7 +174,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
     }
 }
 
-/// Is ready once each caller has dropped its future.
+/// Returns `Ready` once all callers have cancelled their writes.
 pub(super) fn poll_cancelled<M>(
     callers: &mut [oneshot::Sender<M>],
     cx: &mut Context<'_>,

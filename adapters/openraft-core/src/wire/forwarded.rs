@@ -13,7 +13,7 @@ pub(crate) const READ: &str = "raftwire.read";
 pub(crate) const WRITES: &str = "raftwire.writes";
 pub(crate) const REST: &str = "raftwire.rest";
 
-/// The limits of the commands in [`Writes`]. Each counts with its head, which is its key and its length.
+/// The limits of one [`Writes`] request. The size includes each command's protobuf tag and length prefix.
 pub(crate) const BATCH_WRITES_MAX: usize = 1024;
 pub(crate) const BATCH_BYTES_MAX: usize = 256 << 10;
 pub(crate) const COMMAND_HEAD_BYTES: usize = 4;
@@ -29,7 +29,7 @@ pub(crate) struct Writes {
 
 impl Writes {
     pub(crate) fn read(bytes: Bytes) -> Result<Self, BoxError> {
-        // Each command takes memory, also an empty one. So check the length first, with room for the other fields.
+        // Check the size before decoding, because even empty commands use memory. The extra 1 KiB is for the other fields.
         let writes =
             (bytes.len() <= BATCH_BYTES_MAX + 1024).then(|| Self::decode(bytes)).transpose()?;
         Ok(writes
@@ -53,7 +53,7 @@ pub(crate) struct Answer {
     /// How many entries a node must apply before it reads.
     #[prost(uint64, tag = "5")]
     pub(crate) applied: u64,
-    /// Only in a batch: the error with which the call of a single write would fail.
+    /// The error of one write in a batch. The command may still have been applied.
     #[prost(string, optional, tag = "6")]
     pub(crate) failure: Option<String>,
 }
@@ -87,7 +87,7 @@ impl Answer {
         Ok(answer)
     }
 
-    /// Takes the first of the answers of a batch. If its length is invalid, all later calls fail too.
+    /// Removes and decodes the next answer of a batch. After an invalid length prefix, it discards the remaining bytes.
     pub(crate) fn read_next(answers: &mut Bytes) -> Result<Self, BoxError> {
         let length = prost::decode_length_delimiter(&mut *answers).ok();
         let Some(length) = length.filter(|it| *it <= answers.len()) else {

@@ -16,7 +16,7 @@ pub(in crate::format) fn write_within(value: &impl Serialize, depth_max: usize) 
     Ok(bytes.into())
 }
 
-/// What the bytes of a value do not show.
+/// Facts about a value that the writer collects while encoding it.
 pub(super) struct Written {
     /// Whether the value has `BYTES`, `SOME`, or a key that is not a string. `NONE` does not count, because it is common,
     /// and only a hand-written visitor can lack it.
@@ -54,7 +54,7 @@ struct Writer {
 }
 
 impl Writer {
-    /// Adds the name of the next value's type to the hash of types. Two constants at the same address have the same text.
+    /// Adds a type name to the hash of types. It hashes the name's address, which is faster than hashing its text.
     #[inline]
     fn typed(&mut self, name: &'static str) -> &mut Self {
         let (position, types) = ((self.bytes.len() - self.start) as u64, &mut self.written.types);

@@ -83,7 +83,7 @@ async fn tally_running(member: &Member, others: &Others, revision: i64) -> Optio
 /// Compares hashes of the whole databases. That is due if etcd wrote this member's file last, if other members run
 /// etcd, or if the running hashes differ without a majority.
 ///
-/// With much data, only that last reason justifies a pause of etcd. Otherwise the comparison waits until no member runs etcd.
+/// Hashing a large database blocks etcd. So that comparison waits until no member runs etcd, unless the running hashes differ.
 async fn compare_whole(member: &Member, others: &Others, tie: &Notify) -> i64 {
     let (mut findings, mut is_due) = (Findings::default(), !member.store().is_verified());
     let (mut retry, mut has_tie) = (PERIOD, false);
