@@ -20,7 +20,7 @@ pub struct OtherVoter(MemberId);
 
 impl<S: StateMachine> Member<S> {
     /// Returns whether the applied entries leave no other voter.
-    pub(super) fn is_only_voter(&self) -> bool {
+    pub(crate) fn is_only_voter(&self) -> bool {
         let ConfState { voters, voters_outgoing, .. } = self.raft.conf_state();
         voters[..] == [self.config.id] && voters_outgoing.is_empty()
     }

@@ -162,7 +162,10 @@ impl<S: StateMachine> NodeLoop<S> {
             for _ in 0..self.ticks.take() {
                 let since_tick = self.mailbox.last_tick().elapsed();
                 if since_tick.saturating_sub(self.config.tick) > LONG_STALL {
-                    tokio::time::sleep(RECONNECT_TIME).await;
+                    // The only voter needs no stream to commit, and the pause could use up the gap between two stalls.
+                    if !self.member.is_only_voter() {
+                        tokio::time::sleep(RECONNECT_TIME).await;
+                    }
                     self.mailbox.drop_abandoned();
                 }
                 self.tick()?;

@@ -123,7 +123,14 @@ where
         if !std::mem::take(&mut is_first) {
             sleep(RETRY_PAUSE).await;
         }
+        let may_be_cut_off = !server.node.expects_leader();
         server.node.wait_for(|status| status.leader.is_some()).await;
+        if may_be_cut_off {
+            // After a cut, the stream from the leader may work before the stream to it. Raft retries a lost read, but not a
+            // lost proposal. So probe the link with a read, and propose even if that times out.
+            let end = Instant::now() + server.node.config().election_timeout();
+            let _ = timeout_at(end, server.node.read()).await;
+        }
     }
 }
 

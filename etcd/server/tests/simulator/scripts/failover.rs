@@ -153,6 +153,28 @@ fn a_handover_that_is_given_up_fails_no_request() {
 
 #[test]
 #[ignore = "it is slow without optimisation"]
+fn a_write_that_has_waited_out_a_cut_is_not_lost_on_a_dead_stream() {
+    run(async |cluster, leader, followers| {
+        let (alone, others) = ([followers[0].number], [leader.number, followers[1].number]);
+        let knows_leader = async || status(cluster, followers[0]).await.leader != 0;
+        let fault = cut(&alone, &others, async {
+            cut(&others, &alone, sleep(ms(3000))).await;
+            until(ms(2000), "for the leader", knows_leader).await;
+            sleep(ms(50)).await;
+            reject(alone[0], &others, async {}).await;
+        });
+        tokio::join!(fault, async {
+            sleep(ms(2500)).await;
+            assert!(!knows_leader().await);
+            write(&mut Client { patience: ms(9000), ..Client::at(cluster, alone[0]) })
+                .await
+                .unwrap();
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
 fn a_firewall_that_rejects_one_follower_causes_no_election() {
     let runs = run_seeds(SEEDS, |case| {
         let plan = Plan::quiet(3).with_flags(&format!("--pre-vote={}", case.seed % 3 > 0));

@@ -422,6 +422,28 @@ fn a_write_that_has_timed_out_during_a_stall_is_not_proposed_after_it() {
     });
 }
 
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn the_only_voter_commits_in_a_short_break_between_two_stalls() {
+    run_seeds(SEEDS, |_| {
+        with_cluster(Plan::quiet(1), async |cluster| {
+            let (host, _) = roles(cluster);
+            let client = &mut Client { patience: ms(9000), ..Client::at(cluster, host.number) };
+            let stalls = async {
+                hang(host, Area::Log, ms(5000));
+                sleep(ms(5040)).await;
+                hang(host, Area::Log, ms(5000));
+            };
+            let writes = async {
+                // The member notices the stall only when it writes.
+                write(&mut Client { patience: ms(500), ..client.clone() }).await.unwrap_err();
+                put(client, "waiting", 0).await.unwrap();
+            };
+            tokio::join!(stalls, writes);
+        });
+    });
+}
+
 /// Fills an area of the disk, and writes at `writer` until the member waits for room.
 async fn fill(cluster: &'static Cluster, host: &Host, area: Area, writer: &Host) {
     host.drive.0.with(|it| it.full = Some(area));
