@@ -178,10 +178,11 @@ impl<S: StateMachine> NodeLoop<S> {
                 return Ok(());
             }
             if self.member.has_work() {
+                let begin = Instant::now();
                 self.make_turn().await?;
                 // Clients that got an answer can make their next request now. Then the next append
                 // carries both the new entries and the commit index.
-                yield_once().await;
+                yield_after_turn(begin.elapsed()).await;
             } else if self.mailbox.is_empty(self.room()) {
                 self.send_commit_notices();
                 return Ok(());
@@ -508,6 +509,20 @@ fn send<S: StateMachine>(transport: &Transport<Message>, mailbox: &Mailbox<S>, m
     if error != SendError::UnknownPeer {
         mailbox.add_input(Input::Unreachable(to));
         mailbox.wake();
+    }
+}
+
+/// Lets the transport work between two turns, for a small part of the time that the last turn `took`.
+///
+/// tokio polls the sockets of a busy thread only after several turns. With a slow disk, the member would not hear its
+/// peers for that many syncs.
+async fn yield_after_turn(took: Duration) {
+    match took.as_millis() {
+        0 | 1 => yield_once().await,
+        // This polls the sockets once, which is enough for the open streams.
+        2..50 => tokio::task::yield_now().await,
+        // A request on a new connection needs several polls.
+        50.. => tokio::time::sleep(Duration::from_millis(1)).await,
     }
 }
 

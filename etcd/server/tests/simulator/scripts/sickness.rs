@@ -85,6 +85,26 @@ fn a_slow_leader_hands_over_to_a_fast_member_and_no_call_fails() {
 
 #[test]
 #[ignore = "it is slow without optimisation"]
+fn a_leader_hears_its_followers_between_two_slow_syncs() {
+    run_seeds(SEEDS, |_| {
+        with_cluster(Plan::quiet(3), async |cluster| {
+            let (leader, _) = roles(cluster);
+            delay_syncs(&[leader], ms(300));
+            // A new write arrives during each sync, so raft's thread is never idle. They end before the leader hands over.
+            let timed_write = async |number: u64| {
+                sleep(ms(100 * number)).await;
+                let begin = now();
+                write(&mut Client::at(cluster, leader.number)).await.unwrap();
+                now() - begin
+            };
+            let waits = join_all((0..12).map(timed_write)).await;
+            assert!(waits[0] < ms(750), "{waits:?}");
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
 fn nobody_steps_aside_while_all_disks_are_sick_or_after_a_few_slow_syncs() {
     run_seeds(2, |_| {
         with_cluster(Plan::quiet(3).with_flags(OFTEN), async |cluster| {
