@@ -126,6 +126,20 @@ pub(crate) fn set_read_threshold(socket: &BoxSocket, bytes: usize) {
     let _ = (socket, bytes);
 }
 
+/// Lets the system hold `bytes` that the reader has not taken yet, up to half of the limit in `tcp_rmem`.
+///
+/// Linux grows the buffer to fit the read threshold, and does not shrink it afterwards. `SO_RCVBUF` usually allows only
+/// 208 KiB, and would end the automatic growth. A socket that has that option keeps its size.
+pub(crate) fn grow_receive_buffer(socket: &BoxSocket, bytes: usize) {
+    #[cfg(any(target_os = "linux", target_os = "android"))]
+    if let Some(socket) = (**socket).carrier() {
+        // An error only means that the buffer keeps its size.
+        let _ = ReadThreshold.set(socket, &bytes).and_then(|()| ReadThreshold.set(socket, &1));
+    }
+    #[cfg(not(any(target_os = "linux", target_os = "android")))]
+    let _ = (socket, bytes);
+}
+
 /// A socket of any type.
 pub type BoxSocket = Box<dyn Socket>;
 
@@ -284,4 +298,24 @@ impl fmt::Debug for dyn Dial {
 pub(crate) async fn write_all(socket: &mut BoxSocket, bytes: &[u8]) -> io::Result<()> {
     socket.write_all(bytes).await?;
     socket.flush().await
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_grown_buffer_is_larger_and_one_byte_still_wakes_the_reader() {
+        use tokio::io::{AsyncReadExt, AsyncWriteExt};
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut reader: BoxSocket =
+            Box::new(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap());
+        let (mut writer, _) = listener.accept().await.unwrap();
+        grow_receive_buffer(&reader, 1 << 20);
+        let size = SockRef::from((*reader).carrier().unwrap()).recv_buffer_size().unwrap();
+        assert!(size >= 1 << 20, "{size}");
+        writer.write_u8(7).await.unwrap();
+        let read = tokio::time::timeout(Duration::from_secs(60), reader.read_u8()).await;
+        assert_eq!(read.unwrap().unwrap(), 7);
+    }
 }

@@ -138,6 +138,13 @@ impl Progress {
         true
     }
 
+    /// Returns whether no append since the last probe has begun after the entry `rejected`.
+    pub(crate) fn is_old_refusal(&self, rejected: u64) -> bool {
+        self.state == ProgressState::Replicate
+            && rejected != self.next - 1
+            && self.inflights.sent.binary_search_by_key(&rejected, |it| it.0).is_err()
+    }
+
     /// Records that the member refused the entries after `rejected`. The logs may match at `hint`.
     /// Returns false if the answer is old.
     pub(crate) fn reject(&mut self, rejected: u64, hint: u64) -> bool {

@@ -89,6 +89,7 @@ pub struct Raft {
     pub(crate) uncommitted_bytes: u64,
     /// See [`limit_probes`](Self::limit_probes).
     pub(crate) probe_bytes_max: usize,
+    pub(crate) ignores_old_refusals: bool,
     pub(crate) reads: Reads,
     pub(crate) snapshots: Snapshots,
 
@@ -156,6 +157,7 @@ impl Raft {
             pending_conf_index: 0,
             uncommitted_bytes: 0,
             probe_bytes_max: usize::MAX,
+            ignores_old_refusals: false,
             reads: Reads::default(),
             snapshots: Snapshots::default(),
             messages: Vec::new(),

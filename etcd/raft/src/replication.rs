@@ -107,6 +107,15 @@ impl Raft {
         self.probe_bytes_max = bytes;
     }
 
+    /// Ignores the refusal of an append that was sent before the last probe. etcd then sends all missing entries once more.
+    ///
+    /// After a stall, a follower may accept the appends of its old stream while it refuses later ones. Each refusal would
+    /// put another copy of its backlog on the link.
+    #[doc(hidden)]
+    pub const fn ignore_old_refusals(&mut self) {
+        self.ignores_old_refusals = true;
+    }
+
     pub(crate) fn broadcast_append(&mut self) {
         self.each_peer(Self::send_append);
     }
@@ -203,6 +212,9 @@ impl Raft {
         let progress = &mut self.membership.members_mut()[peer];
         progress.is_active = true;
         if answer.reject {
+            if self.ignores_old_refusals && progress.is_old_refusal(answer.index) {
+                return Ok(());
+            }
             // The hint has the last entry that may match. Skip the entries of this log that cannot
             // match it, so that each term costs at most one message.
             let hint = match answer.log_term {

@@ -19,6 +19,7 @@ use crate::transport::first::{First, first};
 use crate::transport::peer::Peer;
 use crate::transport::proxy::Way;
 use crate::transport::send::{Carriage, Encoder, StreamWriter};
+use crate::transport::socket::grow_receive_buffer;
 use crate::transport::{ConnectionError, Direction, Event, PeerUrl, StreamKind, TransportMessage};
 use rustc_hash::FxBuildHasher;
 use std::future::poll_fn;
@@ -27,6 +28,11 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
+
+/// How many bytes of appends the system receives while the reader's thread is blocked, for example in an fsync.
+///
+/// Otherwise they would cross the link only afterwards. A link of 10 Mbit/s carries this much within the read timeout.
+const UNREAD_APPEND_BYTES: usize = 6 << 20;
 
 /// Receives one stream from one peer.
 pub(crate) struct StreamReader<M> {
@@ -167,6 +173,9 @@ impl<M: TransportMessage> StreamReader<M> {
     async fn read(&self, stream: Connected) -> ConnectionError {
         let Self { context, peer, .. } = self;
         let Connected { codec, mut socket, body, received, is_duplex, .. } = stream;
+        if self.kind == StreamKind::MsgApp {
+            grow_receive_buffer(&socket, UNREAD_APPEND_BYTES);
+        }
         let config = &context.config;
         let plain =
             |body, early| Delivery::new(context, peer, codec, body, config.pool.clone(), early);

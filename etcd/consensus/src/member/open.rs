@@ -140,6 +140,7 @@ impl<S: StateMachine> Member<S> {
         wal.keep_witness()?;
         let mut raft = Raft::new(raft_config(&config), stored)?;
         raft.limit_probes(PROBE_BYTES_MAX);
+        raft.ignore_old_refusals();
         if options.answers_each_request {
             raft.bind_proposals_to_terms();
         }

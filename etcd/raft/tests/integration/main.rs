@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
+mod old_refusals;
 mod pair_reads;
 mod receipts;
 mod simulation;

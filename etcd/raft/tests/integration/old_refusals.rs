@@ -1,0 +1,41 @@
+//! `ignore_old_refusals`, which Go's raft does not have.
+
+use raftwire::raftpb::{Entry, Message};
+use raftwire_testkit::group::Group;
+
+/// Lets the group work, and returns the messages for member 3 instead of delivering them.
+fn hold_back(group: &mut Group) -> Vec<Message> {
+    let mut held = Vec::new();
+    group.run(|message| {
+        held.extend((message.to.0 == 3).then(|| message.clone()));
+        message.to.0 != 3
+    });
+    held
+}
+
+/// Member 3 gets the first and the second half of 20 appends in turns. Returns how many entries the leader then sends again.
+fn resent_entries(ignores_old_refusals: bool) -> usize {
+    let (mut group, mut appends, mut resent) = (Group::new(3, 0), Vec::new(), Vec::new());
+    if ignores_old_refusals {
+        group.members[0].ignore_old_refusals();
+    }
+    for _ in 0..20 {
+        group.members[0].propose([Entry::default()]).unwrap();
+        appends.extend(hold_back(&mut group).into_iter().filter(|it| !it.entries.is_empty()));
+    }
+    for at in (0..10).flat_map(|at| [10 + at, at]) {
+        group.members[2].step(appends[at].clone()).unwrap();
+        resent.extend(hold_back(&mut group));
+    }
+    // These messages are lost too. The follower refuses the next append, and that refusal must count.
+    group.members[0].propose([Entry::default()]).unwrap();
+    group.run(|_| true);
+    assert_eq!(group.members[2].log().last(), group.members[0].log().last());
+    resent.iter().map(|message| message.entries.len()).sum()
+}
+
+#[test]
+fn reordered_appends_cause_one_probe_and_one_copy_of_the_backlog() {
+    assert_eq!(resent_entries(true), 20 + 19);
+    assert!(resent_entries(false) > 200);
+}
