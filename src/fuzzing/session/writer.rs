@@ -38,7 +38,7 @@ impl Scale {
             // A longer list counts against the memory budget.
             64_900..65_150 => Self::Entries(POOLED_VEC_BYTES_MAX / size_of::<Entry>()),
             65_150..65_170 => Self::Entries(512 << (choice % 4)),
-            65_170..65_174 => Self::Entries(1 << 16),
+            65_170..65_174 => Self::Entries((1 << 16) + choice % 2 * 2),
             65_174..65_440 => Self::Frames(32),
             65_440..65_470 => Self::Frames(300),
             _ => Self::Extreme,
@@ -326,7 +326,10 @@ impl<'a> Writer<'a> {
             at.1 = at.1.wrapping_add(1);
             let (is_odd, mut own, mut kind) = (odd == Some(position), at, 0);
             // The entries in the middle of a long list consume no bytes of the recipe.
-            if position < 4 || position + 1 == count || is_odd {
+            if count > 1 << 15 && !is_odd {
+                // A huge list is rare. It stays on the fast path, and only its last entry leaves that.
+                (data, kind) = (Some(vec![1; 8]), u64::from(position + 1 == count));
+            } else if position < 4 || position + 1 == count || is_odd {
                 data = self.payload();
                 kind = self.choices.below(40).saturating_sub(36) as u64;
             } else if let Some([first, ..]) = data.as_deref_mut() {
@@ -349,7 +352,9 @@ impl<'a> Writer<'a> {
             });
             fields.extend(data.clone().map(|data| Field::bytes(4, data)));
             let mut entry = self.encode(fields, is_odd && self.flaw == Flaw::Entry);
-            if is_odd && self.flaw == Flaw::End {
+            // A huge payload is rare, so it seldom meets a flaw by chance.
+            let is_huge = entry.len() > 1 << 20;
+            if is_odd && self.flaw == Flaw::End || is_huge && self.choices.one_in(2) {
                 entry.resize(entry.len() - 1 + self.choices.pick(&[0, 0, 2]), self.choices.byte());
             }
             entries.push(entry);

@@ -375,8 +375,10 @@ pub(in crate::fuzzing) fn client_connection(input: &[u8], env: &Env) {
     for sizes in [sizes_of(std::iter::repeat(1)), sizes_of(cuts.clone())] {
         let found = run(sizes);
         // Bytes after the body are an error only if they arrive together with its end.
-        let ends = ["UnexpectedBytes", "Closed"];
-        let differ = [&found, &whole].iter().all(|end| ends.contains(&end.as_str()));
+        let ends_with_body =
+            |end: &str| end == "Closed" || end.starts_with("Decode(DecodeError { kind: Truncated");
+        let is_pair = |one: &str, other: &str| one == "UnexpectedBytes" && ends_with_body(other);
+        let differ = is_pair(&found, &whole) || is_pair(&whole, &found);
         assert!(found == whole || differ || may_differ, "{found}, but whole {whole}");
     }
     if count == 0 {
