@@ -152,6 +152,35 @@ fn msgappv2_decode(
     receiver
 }
 
+// Nothing is left to drop after this.
+#[library_benchmark(setup = msgappv2_warm)]
+#[bench::entries_1_bytes_64(1, 64)]
+#[bench::entries_64_bytes_64(64, 64)]
+fn msgappv2_in_place(
+    mut receiver: Receiver<msgappv2::Decoder<Message>>,
+) -> Receiver<msgappv2::Decoder<Message>> {
+    read_in_place(&mut receiver, MESSAGES);
+    receiver
+}
+
+/// The first frame sets the decoder's template, and the second one allocates its list.
+fn msgappv2_warm(entries: usize, bytes: usize) -> Receiver<msgappv2::Decoder<Message>> {
+    let load = Load::app_entries(Shape::new(entries, bytes), 2 + MESSAGES);
+    let mut receiver = filled(&load, msgappv2::Decoder::new);
+    read_in_place(&mut receiver, 2);
+    receiver
+}
+
+fn read_in_place(receiver: &mut Receiver<msgappv2::Decoder<Message>>, count: usize) {
+    for _ in 0..count {
+        let read = receiver.decoder.decode_in_place(&mut receiver.received, |head, entries| {
+            black_box(head);
+            entries.for_each(|entry| _ = black_box(entry));
+        });
+        assert!(matches!(read, Ok(Some(()))));
+    }
+}
+
 fn message_filled(message: Message, dialect: Dialect) -> Receiver<message::Decoder<Message>> {
     filled(&Load::repeated(&message, MESSAGES, dialect), message::Decoder::new)
 }
@@ -229,6 +258,7 @@ library_benchmark_group!(
         msgappv2_encode,
         msgappv2_decode,
         msgappv2_drop,
+        msgappv2_in_place,
         message_encode,
         message_decode,
         message_drop,

@@ -19,6 +19,7 @@ mod framed;
 mod groups;
 #[cfg(feature = "http")]
 pub mod http;
+mod in_place;
 mod input;
 #[cfg(feature = "etcd-2")]
 mod msgapp;

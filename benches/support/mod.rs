@@ -227,8 +227,8 @@ impl_decode!(msgappv2, message);
 /// The receiving end of a stream.
 #[derive(Debug)]
 pub(crate) struct Receiver<D> {
-    decoder: D,
-    received: ReceiveBuffer,
+    pub(crate) decoder: D,
+    pub(crate) received: ReceiveBuffer,
     /// Does not advance, because there is always enough memory.
     now: Instant,
 }

@@ -128,7 +128,7 @@ impl PayloadSlicer {
     ///
     /// The run is the first `count` bytes of `input`. If the payload is copied, the run costs no
     /// reference.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn only_payload(&mut self, input: &mut BytesMut, count: usize, span: Span) -> Bytes {
         let shared_bytes = self.shared_bytes + span.len();
         if span.len() == 0 {
@@ -142,10 +142,12 @@ impl PayloadSlicer {
             return copy;
         }
         self.shared_bytes = shared_bytes;
-        let mut run = input.split_to(count).freeze();
+        // A `BytesMut` is cheaper to truncate than a `Bytes`.
+        let mut run = input.split_to(count);
         run.truncate(span.end);
-        run.advance(span.start);
-        run
+        let mut payload = run.freeze();
+        payload.advance(span.start);
+        payload
     }
 
     /// Returns the last payload of `run`.

@@ -11,7 +11,6 @@ use std::any::Any;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::fmt;
-use std::mem::ManuallyDrop;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
@@ -106,38 +105,51 @@ impl<T: 'static> VecPool<T> {
         if count.saturating_mul(size_of::<T>()) > POOLED_VEC_BYTES_MAX {
             return self.take_large(count);
         }
-        let taken = self.with_local(|local| {
-            local.len = local.len.checked_sub(1)?;
-            local.vecs.get_mut(local.len).map(std::mem::take)
+        let mut list = Vec::new();
+        self.with_local(|local| {
+            let last = local.len.wrapping_sub(1);
+            if let Some(place) = local.vecs.get_mut(last) {
+                std::mem::swap(place, &mut list);
+                local.len = last;
+            }
         });
-        let mut list = match taken {
-            Some(Some(list)) => list,
-            _ => self.refill(),
-        };
-        if list.capacity() < count {
-            list.reserve_exact(count);
+        if list.capacity() < count.max(1) {
+            self.enlarge(&mut list, count);
         }
         list
+    }
+
+    /// Gives `list` room for `count` items. If it has no memory, this first tries the shared queue.
+    #[inline(never)]
+    fn enlarge(&self, list: &mut Vec<T>, count: usize) {
+        if list.capacity() == 0 {
+            *list = self.refill();
+        }
+        list.reserve_exact(count);
     }
 
     /// Returns a `Vec` to the pool, and drops its items.
     #[inline]
     pub fn put(&self, mut list: Vec<T>) {
+        self.put_from(&mut list);
+    }
+
+    /// Like [`put`](Self::put), but leaves a `Vec` without memory in `list`. This saves moving it to the stack first.
+    #[inline(always)]
+    pub(crate) fn put_from(&self, list: &mut Vec<T>) {
         list.clear();
         let bytes = list.capacity() * size_of::<T>();
         if bytes == 0 || bytes > POOLED_VEC_BYTES_MAX {
-            return self.put_large(list);
+            return self.put_large(std::mem::take(list));
         }
-        let mut list = ManuallyDrop::new(list);
         let put = self.with_local(|local| {
             let Some(place) = local.vecs.get_mut(local.len) else { return false };
-            // This place holds an unallocated `Vec`, which needs no drop.
-            std::mem::swap(place, &mut *list);
+            std::mem::swap(place, list);
             local.len += 1;
             true
         });
         if put != Some(true) {
-            self.spill(ManuallyDrop::into_inner(list));
+            self.spill(std::mem::take(list));
         }
     }
 
@@ -178,7 +190,6 @@ impl<T: 'static> VecPool<T> {
 
     /// Takes a batch from the shared queue. Returns one `Vec`, and keeps the others for this
     /// thread.
-    #[inline(never)]
     fn refill(&self) -> Vec<T> {
         self.create_local();
         let Some(mut batch) = self.batches().pop() else { return Vec::new() };

@@ -233,6 +233,12 @@ impl WriteQueue {
         &mut self.buffer[self.used..self.used + len]
     }
 
+    /// Like [`tail`](Self::tail), but returns `None` if the buffer would have to grow.
+    #[inline]
+    pub(crate) fn free(&mut self, len: usize) -> Option<&mut [u8]> {
+        self.buffer.get_mut(self.used..)?.get_mut(..len)
+    }
+
     #[cold]
     fn grow(&mut self, len: usize) {
         let wanted = (self.used + len).max(2 * self.buffer.len()).max(1 << 10);

@@ -42,6 +42,12 @@ impl Progress {
         self.position != self.offset
     }
 
+    /// Returns whether the unparsed bytes begin with a frame, and no error has ended the stream.
+    #[inline]
+    pub(super) const fn is_between_frames(&self) -> bool {
+        self.failed.is_none() && !self.is_within_frame()
+    }
+
     /// Records that `count` more bytes of the block were parsed.
     #[inline]
     pub(super) fn parsed(&mut self, count: usize, slicer: &mut PayloadSlicer) {
@@ -56,6 +62,12 @@ impl Progress {
 
     /// Ends the current frame. The next one needs at least `needed_bytes`.
     #[inline]
+    pub(super) const fn end_frame(&mut self, needed_bytes: usize) {
+        (self.offset, self.needed) = (self.position, Need::Bytes(needed_bytes));
+    }
+
+    /// [Ends](Self::end_frame) the current frame, and returns it.
+    #[inline]
     pub(super) fn frame<M>(
         &mut self,
         kind: FrameKind,
@@ -64,7 +76,7 @@ impl Progress {
         needed_bytes: usize,
     ) -> Frame<M> {
         let (offset, len) = (self.offset, self.position - self.offset);
-        (self.offset, self.needed) = (self.position, Need::Bytes(needed_bytes));
+        self.end_frame(needed_bytes);
         Frame { kind, offset, len, message, deviations }
     }
 

@@ -9,6 +9,7 @@
 //! - Strict mode accepts what `AsEtcd` mode accepts up to the first deviation. It reports no
 //!   deviations.
 //! - The naive decoder returns the same frames, deviations, state and end.
+//! - Reading in place returns the same messages, end, offset and state.
 //! - The dialect of raft-rs and another message type get the same entries.
 //! - The decoded messages can be encoded in the chosen dialect. They decode to the same messages,
 //!   which encode to the same bytes.
@@ -18,6 +19,7 @@ use super::carried::{carried, may_become_too_deep};
 use super::codecs::{self, BLOCK_BYTES, Memory, Outcome, Stream};
 use super::compare::{self, assert_same, is_rejected, is_strictness};
 use super::env::Env;
+use super::in_place;
 use super::input::Input;
 use super::naive;
 use super::other_type::Picky;
@@ -74,8 +76,12 @@ pub(super) fn stream(stream: Stream, input: &[u8], env: &Env) {
         etcd.frames.iter().map(|frame| (GroupId(0), frame)),
         etcd.end,
     );
-    if session.gets(Check::Cuts) {
+    if session.gets(Check::Cuts) || session.gets(Check::InPlace) {
         independent_of_arrival(session, &lenient, &etcd, env);
+    }
+    if session.gets(Check::InPlace) && stream == Stream::MsgAppV2 {
+        in_place::check(session, &lenient, &etcd, env);
+        in_place::check(session, config, &decode(session, config, whole, env), env);
     }
     if session.gets(Check::StrictCuts) {
         let strict = decode(session, config, whole, env);

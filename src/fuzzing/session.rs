@@ -72,6 +72,7 @@ impl Arrival {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Check {
     Cuts,
+    InPlace,
     Strict,
     StrictCuts,
     Encoding,
@@ -131,7 +132,8 @@ impl Session {
     fn generate(formats: &[Format], mut choices: Choices<'_>) -> Self {
         let scale = Scale::of(choices.below(1 << 16));
         let check = match choices.byte() {
-            0..96 => Check::Cuts,
+            0..72 => Check::Cuts,
+            72..96 => Check::InPlace,
             96..192 => Check::Strict,
             192..224 => Check::StrictCuts,
             224..232 => Check::Encoding,

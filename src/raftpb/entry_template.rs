@@ -78,6 +78,12 @@ impl EntryTemplate {
         self.index == index && self.term == term && self.with_type == (first == 0x08)
     }
 
+    /// Returns whether this is the template of the entry after `index`.
+    #[inline]
+    pub(crate) fn follows(&self, term: u64, index: u64) -> bool {
+        self.term == term && Some(self.index) == index.checked_add(1)
+    }
+
     pub(crate) fn term(&self) -> u64 {
         self.term
     }
@@ -132,7 +138,7 @@ impl EntryTemplate {
     /// Writes the length of the entry, and the entry up to its data of `data_len` bytes.
     ///
     /// Returns the number of bytes written, or `None` if the data is too long.
-    #[inline]
+    #[inline(always)]
     #[allow(clippy::indexing_slicing, reason = "it writes bytes of this member")]
     pub(crate) fn put(&self, out: &mut [u8; ROOM], data_len: usize) -> Option<usize> {
         if data_len >= 1 << (7 * DATA_LENGTH) {
@@ -141,7 +147,8 @@ impl EntryTemplate {
         let (length, window) = out.split_first_chunk_mut::<8>()?;
         window[..8].copy_from_slice(&self.bytes[0].to_le_bytes());
         window[8..16].copy_from_slice(&self.bytes[1].to_le_bytes());
-        let len_bytes = put_varint(&mut window[self.len..], data_len as u64);
+        let varint: &mut [u8; DATA_LENGTH] = window.get_mut(self.len..)?.first_chunk_mut()?;
+        let len_bytes = put_varint(varint, data_len as u64);
         let prefix = self.len + len_bytes;
         *length = ((prefix + data_len) as u64).to_be_bytes();
         Some(8 + prefix)

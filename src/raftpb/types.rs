@@ -98,8 +98,8 @@ impl Entries {
     /// Returns the list to the pool. Not inlined, because most messages have no entries.
     #[inline(never)]
     fn give_back(&mut self) {
-        VECS.put(std::mem::take(&mut *self.list));
-        drop(std::mem::take(&mut *self.charge));
+        VECS.put_from(&mut self.list);
+        *self.charge = None;
     }
 }
 

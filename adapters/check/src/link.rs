@@ -30,6 +30,7 @@ impl fmt::Display for Stream {
     }
 }
 
+#[allow(clippy::large_enum_variant, reason = "a link has only one")]
 enum Codec<M: RaftMessage> {
     MsgAppV2(msgappv2::Encoder, msgappv2::Decoder<M>),
     Message(message::Encoder, message::Decoder<M>),

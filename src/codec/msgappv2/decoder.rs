@@ -103,12 +103,14 @@ use bytes::{Buf, Bytes, BytesMut};
 /// # Ok::<(), raftwire::error::DecodeError>(())
 /// ```
 pub struct Decoder<M: RaftMessage> {
-    config: CodecConfig,
-    state: State,
-    progress: Progress,
+    pub(super) config: CodecConfig,
+    pub(super) state: State,
+    pub(super) progress: Progress,
     partial: Option<PartialFrame<M::Entry>>,
     /// Matches the next entry if it has the expected term and index.
-    template: Option<EntryTemplate>,
+    pub(super) template: Option<EntryTemplate>,
+    /// The payloads of the frame that is being read in place.
+    pub(super) payloads: Vec<Span>,
 }
 
 decoding_methods!(decode_from, debug: config, state);
@@ -122,7 +124,8 @@ impl<M: RaftMessage> Decoder<M> {
     #[must_use]
     pub fn new(config: CodecConfig) -> Self {
         let (config, progress) = (config.with_sane_limits(), Progress::new(1));
-        Self { config, state: State::default(), progress, partial: None, template: None }
+        let (state, payloads) = (State::default(), Vec::new());
+        Self { config, state, progress, partial: None, template: None, payloads }
     }
 
     /// Returns the state of the stream.
@@ -176,17 +179,18 @@ impl<M: RaftMessage> Decoder<M> {
             return self.decode_any(input, slicer);
         };
         let State { term, index } = self.state;
-        let mut entries = Vec::new();
-        if let Some(span) = payload {
-            entries = M::vec_pool().take(1);
+        let entries = if let Some(span) = payload {
+            let mut entries = M::vec_pool().take(1);
             slicer.record_item(span.end - PREFIX_BYTES);
-            let data = slicer.only_payload(input, len, span);
             self.state.index = index + 1;
-            entries.push(M::make_entry(EntryType::NORMAL, term, index + 1, Some(data)));
             self.template.as_mut().map(EntryTemplate::advance);
+            let data = slicer.only_payload(input, len, span);
+            entries.push(M::make_entry(EntryType::NORMAL, term, index + 1, Some(data)));
+            entries
         } else {
             input.advance(len);
-        }
+            Vec::new()
+        };
         self.progress.parsed(len, slicer);
         let message = Parts::plain(self.config.append_head(term, index, commit), entries, None);
         Ok(Some(self.frame(FrameKind::AppEntries, message, Deviations::default())))
@@ -197,17 +201,15 @@ impl<M: RaftMessage> Decoder<M> {
     /// Returns its length, its payload and its commit index. [`decode_any`](Self::decode_any) decodes any other frame.
     #[inline]
     fn find_single(&self, input: &[u8]) -> Option<(usize, Option<Span>, u64)> {
-        let [APP_ENTRIES, 0, 0, 0, 0, 0, 0, 0, count @ (0 | 1)] = Reader::new(input).array()?
-        else {
-            return None;
-        };
-        if self.progress.failed.is_some() || self.progress.is_within_frame() {
+        let mut prefix = Reader::new(input).take(PREFIX_BYTES)?;
+        let (APP_ENTRIES, count @ (0 | 1)) = (prefix.u8()?, prefix.u64()?) else { return None };
+        if !self.progress.is_between_frames() {
             return None;
         }
         let mut payload = None;
         if count == 1 {
-            let next = (self.state.term, self.state.index.checked_add(1)?);
-            let template = self.template.as_ref().filter(|it| (it.term(), it.index()) == next)?;
+            let State { term, index } = self.state;
+            let template = self.template.as_ref().filter(|it| it.follows(term, index))?;
             payload = Some(template.match_entry(input, PREFIX_BYTES)?);
         }
         let end = payload.map_or(PREFIX_BYTES, |span| span.end);
@@ -215,7 +217,7 @@ impl<M: RaftMessage> Decoder<M> {
         // An entry is shorter than its frame. If the frame exceeds the limit for entries, the general decoder checks the exact
         // length.
         let Limits { frame_bytes_max, entry_bytes_max, entries_max, .. } = self.config.limits;
-        let fits = len as u64 <= frame_bytes_max.min(entry_bytes_max) && entries_max > 0;
+        let fits = len as u64 <= frame_bytes_max.min(entry_bytes_max) && count <= entries_max;
         fits.then_some((len, payload, commit))
     }
 

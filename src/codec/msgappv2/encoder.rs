@@ -5,11 +5,15 @@
 use super::{APP_ENTRIES, LINK_HEARTBEAT, MSG_APP, PREFIX_BYTES, State};
 use crate::buf::WriteQueue;
 use crate::codec::whole_message::{self, LENGTH_BYTES, check_entries};
-use crate::codec::{CodecConfig, FrameKind};
+use crate::codec::{CodecConfig, FrameKind, Limits};
 use crate::error::{EncodeError, EncodeErrorKind};
 use crate::raftpb::{
-    ENTRY_PREFIX_BYTES_MAX, EntryForm, EntryRef, EntryTemplate, Head, MessageType, RaftMessage,
+    ENTRY_PREFIX_BYTES_MAX, EntryForm, EntryRef, EntryTemplate, EntryType, Head, MessageType,
+    RaftMessage,
 };
+
+/// The longest start of a frame with one entry, up to its payload.
+const SINGLE_START_BYTES: usize = PREFIX_BYTES + EntryTemplate::ROOM;
 
 /// Encodes the `msgappv2` stream of one connection.
 ///
@@ -22,13 +26,21 @@ use crate::raftpb::{
 pub struct Encoder {
     config: CodecConfig,
     state: State,
+    /// The template for `put_single`. It may be stale, so that method first compares it with the state.
+    template: Option<EntryTemplate>,
+    /// A frame with one entry is within all limits if its payload is shorter than this.
+    single_bytes_end: usize,
 }
 
 impl Encoder {
     /// Creates the encoder of a new connection.
     #[must_use]
     pub fn new(config: CodecConfig) -> Self {
-        Self { config, state: State::default() }
+        let Limits { frame_bytes_max, entry_bytes_max, entries_max, .. } = config.limits;
+        let bytes_max = if entries_max == 0 { 0 } else { frame_bytes_max.min(entry_bytes_max) };
+        let bytes_max = usize::try_from(bytes_max).unwrap_or(usize::MAX);
+        let single_bytes_end = bytes_max.saturating_sub(SINGLE_START_BYTES + LENGTH_BYTES);
+        Self { config, state: State::default(), template: None, single_bytes_end }
     }
 
     /// Returns the state of the stream.
@@ -43,13 +55,10 @@ impl Encoder {
     }
 
     /// Returns the kind of frame that [`encode`](Self::encode) would write for `message` now.
+    #[inline]
     #[must_use]
     pub fn kind<M: RaftMessage>(&self, message: &M) -> FrameKind {
-        self.kind_of(message, &message.head())
-    }
-
-    #[inline]
-    fn kind_of<M: RaftMessage>(&self, message: &M, head: &Head) -> FrameKind {
+        let head = &message.head();
         let State { term, index } = self.state;
         // etcd's encoder checks nothing else: neither the message type nor the entries' indexes.
         // Source: etcd 3.7.4, `rafthttp/msgappv2_codec.go:89-95`.
@@ -97,49 +106,69 @@ impl Encoder {
         message: &M,
         queue: &mut WriteQueue,
     ) -> Result<FrameKind, EncodeError> {
-        // The callees read the head again: passing it on would store all of it.
-        let kind = self.kind_of(message, &message.head());
-        match kind {
-            FrameKind::AppEntries if self.put_single(message, queue).is_some() => {}
-            FrameKind::AppEntries => self.app_entries(message, queue)?,
-            _ => self.encode_other(message, kind, queue)?,
+        match self.put_single(message, queue) {
+            Some(()) => Ok(FrameKind::AppEntries),
+            None => self.encode_any(message, queue),
         }
-        Ok(kind)
     }
 
-    /// Queues the common AppEntries frame in one pass: one valid entry, whose payload is copied.
+    /// Queues the common AppEntries frame in one pass: one valid, normal entry, whose payload is copied.
     ///
     /// Returns `None` and queues nothing if the message needs the general encoder.
     #[inline]
     fn put_single<M: RaftMessage>(&mut self, message: &M, queue: &mut WriteQueue) -> Option<()> {
-        const ENTRY_START: usize = PREFIX_BYTES + LENGTH_BYTES;
-        const ROOM: usize = ENTRY_START + ENTRY_PREFIX_BYTES_MAX;
         let [only] = message.entries() else { return None };
-        let (head, entry) = (message.head(), M::entry(only));
-        let data = entry.data.filter(|data| data.len() < queue.refer_bytes_min())?;
-        let room = ROOM + data.len() + LENGTH_BYTES;
-        let limits = &self.config.limits;
-        let is_usual = head.message_type == MessageType::APP
-            && (entry.term, Some(entry.index)) == (head.term, head.index.checked_add(1))
-            && M::entry_extras(only).is_empty()
-            && room as u64 <= limits.frame_bytes_max.min(limits.entry_bytes_max)
-            && limits.entries_max > 0;
+        let (head, entry, State { term, index }) = (message.head(), M::entry(only), self.state);
+        let data_len = entry.data?.len();
+        let is_usual = data_len < queue.refer_bytes_min().min(self.single_bytes_end)
+            && (head.message_type, entry.entry_type) == (MessageType::APP, EntryType::NORMAL)
+            && (head.term, head.log_term, head.index) == (term, term, index)
+            && (entry.term, entry.index) == (term, index.checked_add(1)?)
+            && self.fits_app_entries(message, &head)
+            && M::entry_extras(only).is_empty();
         if !is_usual {
             return None;
         }
-        let out = queue.tail(room);
-        let start: &mut [u8; ROOM] = out.first_chunk_mut()?;
-        let form = EntryForm::of(self.config.dialect, MessageType::APP);
-        let prefix_len = form.put_prefix(&entry, &mut start[ENTRY_START..]);
+        let template = match &mut self.template {
+            Some(template) if template.follows(term, index) => template,
+            _ => self.renew_template()?,
+        };
+        let data: &[u8] = entry.data?;
+        let out = queue.free(SINGLE_START_BYTES + data.len() + LENGTH_BYTES)?;
+        let start: &mut [u8; SINGLE_START_BYTES] = out.first_chunk_mut()?;
         start[..PREFIX_BYTES].copy_from_slice(&[APP_ENTRIES, 0, 0, 0, 0, 0, 0, 0, 1]);
-        let length = (prefix_len + data.len()) as u64;
-        start[PREFIX_BYTES..ENTRY_START].copy_from_slice(&length.to_be_bytes());
-        let (payload, rest) = out[ENTRY_START + prefix_len..].split_at_mut(data.len());
-        *rest.first_chunk_mut()? = head.commit.to_be_bytes();
+        let start_len = PREFIX_BYTES + template.put(start.last_chunk_mut()?, data.len())?;
+        let (payload, rest) = out[start_len..].split_at_mut(data.len());
+        // Reading the head again is cheaper than keeping this field on the stack.
+        *rest.first_chunk_mut()? = message.head().commit.to_be_bytes();
         payload.copy_from_slice(data);
-        queue.commit_copied(ENTRY_START + prefix_len + LENGTH_BYTES, data.len());
-        self.state.index = entry.index;
+        queue.commit_copied(start_len + LENGTH_BYTES, data.len());
+        if !template.advance() {
+            self.template = None;
+        }
+        self.state.index += 1;
         Some(())
+    }
+
+    #[cold]
+    fn renew_template(&mut self) -> Option<&mut EntryTemplate> {
+        let form = EntryForm::of(self.config.dialect, MessageType::APP);
+        self.template = self.template_after(self.state.index, form);
+        self.template.as_mut()
+    }
+
+    #[inline(never)]
+    fn encode_any<M: RaftMessage>(
+        &mut self,
+        message: &M,
+        queue: &mut WriteQueue,
+    ) -> Result<FrameKind, EncodeError> {
+        let kind = self.kind(message);
+        match kind {
+            FrameKind::AppEntries => self.app_entries(message, queue)?,
+            _ => self.encode_other(message, kind, queue)?,
+        }
+        Ok(kind)
     }
 
     #[cold]
@@ -175,7 +204,7 @@ impl Encoder {
         Ok(())
     }
 
-    #[inline(never)]
+    #[inline]
     fn app_entries<M: RaftMessage>(
         &mut self,
         message: &M,
@@ -214,7 +243,8 @@ impl Encoder {
         queue.commit(PREFIX_BYTES);
         let start = queue.len();
         let form = EntryForm::of(self.config.dialect, head.message_type);
-        let mut template = self.template_for(&head, entries.len(), form);
+        // A few entries do not pay for a new template.
+        let mut template = if count < 4 { None } else { self.template_after(head.index, form) };
         for (position, entry) in entries.iter().enumerate() {
             let extras = M::entry_extras(entry);
             let entry = M::entry(entry);
@@ -247,12 +277,9 @@ impl Encoder {
         Ok(())
     }
 
-    /// Returns a template for the first entry, if there are enough entries to pay for it.
+    /// Returns the template of the entry after `index`.
     #[inline]
-    fn template_for(&self, head: &Head, count: usize, form: EntryForm) -> Option<EntryTemplate> {
-        if count < 4 {
-            return None;
-        }
+    fn template_after(&self, index: u64, form: EntryForm) -> Option<EntryTemplate> {
         let first = match form {
             EntryForm::Zeros => 0x08,
             EntryForm::Appended => 0x10,
@@ -260,7 +287,7 @@ impl Encoder {
             EntryForm::Bare if self.config.is_strict() && self.state.term != 0 => 0x10,
             EntryForm::Bare => return None,
         };
-        EntryTemplate::new(first, self.state.term, head.index.wrapping_add(1))
+        EntryTemplate::new(first, self.state.term, index.wrapping_add(1))
     }
 
     /// Queues an entry that matches the template, and so needs no check but that of its size.

@@ -46,10 +46,12 @@
 mod decoder;
 #[allow(clippy::indexing_slicing, reason = "it writes bytes of this member")]
 mod encoder;
+mod in_place;
 mod partial_frame;
 
 pub use decoder::Decoder;
 pub use encoder::Encoder;
+pub use in_place::{BorrowedEntries, BorrowedEntry};
 #[cfg(feature = "etcd-2")]
 pub(super) use partial_frame::PartialFrame;
 
