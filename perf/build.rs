@@ -18,7 +18,7 @@ fn main() -> io::Result<()> {
     let lock = if packaged { "Cargo.lock" } else { "../Cargo.lock" };
     println!("cargo::rerun-if-changed={lock}");
     let lock = fs::read_to_string(lock).unwrap_or_default();
-    for crate_name in ["prost", "tokio", "tokio-util", "tonic"] {
+    for crate_name in ["buffa", "prost", "quick-protobuf", "tokio", "tokio-util", "tonic"] {
         if let Some(version) = locked(&lock, crate_name) {
             let variable = format!("RAFTWIRE_{}", crate_name.to_uppercase().replace('-', "_"));
             println!("cargo::rustc-env={variable}={crate_name} {version}");

@@ -132,8 +132,8 @@ def embed($reports):
     | def by_load($heads; cells): "", (["library", "load"] + $heads | header),
         ($loads | sort_by(.operation)[] | [(.operation | ltrimstr("commit with ")), .input, cells] | line);
     def within_goal($contender): [$loads[] | value($contender; "share_of_tonic") | values | select(. <= 0.5)] | length;
-    ["raftwire", "tonic", "JSON over HTTP", "plain socket", "bare socket"] as $networks
-    | if any($loads[]; value("tonic"; "cpu") != null and value("bare socket"; "cpu") == null) then error("a report has no bare socket: measure again") else . end
+    ["raftwire", "raftwire, postcard", "tonic", "JSON over HTTP", "plain socket", "bare socket"] as $known
+    | [$known[] | select(IN($rows[].contender))] as $networks
     | if any($loads[]; value("plain socket"; "cpu") == null) then error("a report has no plain socket: measure again") else . end
     | ($reports[] | source(.file)),
     "", "CPU time of a commit in µs. A share is the time above `bare raft`, divided by that of tonic. The goal is at most 0.5.",
@@ -203,9 +203,9 @@ def failover:
 
 [. + {file: input_filename}, (inputs | .file = input_filename)] as $reports
 | if $mark == "distance" then distance($reports)
+elif $mark == "embed" then embed($reports)
 elif any($reports[].rows[]; .distance) then error("a report with a round trip or a bandwidth needs -distance in its name")
 elif $mark == "failover" then $reports[0] | failover
-elif $mark == "embed" then embed($reports)
 else with_further_reports($reports)
 | if any(.rows[]; .contender | startswith("etcd")) | not then
     error("the report has no etcd: run bench with --against etcd")

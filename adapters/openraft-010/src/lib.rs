@@ -107,6 +107,8 @@ pub use own::OwnType;
 #[cfg(feature = "tls-no-provider")]
 pub use raftwire::tls;
 pub use raftwire::{ClusterId, GroupId, transport};
+#[cfg(feature = "postcard")]
+pub use raftwire_openraft_core::Postcard;
 #[cfg(feature = "serde")]
 pub use raftwire_openraft_core::Serde;
 pub use raftwire_openraft_core::{

@@ -79,8 +79,13 @@ impl<C: RaftTypes<Responder = OneshotResponder<C>>> Local<Nine<C>, C::R> for Own
             }
             for receiver in receivers {
                 let written = async {
-                    let written =
-                        receiver?.await.map_err(|_| unknown("raft has dropped the write"))?;
+                    let Ok(written) = receiver?.await else {
+                        // The raft has probably stopped. Then any request returns the reason.
+                        let fatal = Box::pin(self.raft.with_raft_state(|_| ())).await.err();
+                        return Err(
+                            fatal.map_or_else(|| unknown("raft has dropped the write"), unknown)
+                        );
+                    };
                     written.map(|it| (it.log_id, it.data)).map_err(unknown)
                 };
                 answer(written.await);

@@ -51,6 +51,8 @@ mod wire;
 pub use allocator::raise_glibc_thresholds;
 pub use config::HostConfig;
 pub use error::Error;
+#[cfg(feature = "postcard")]
+pub use format::Postcard;
 #[cfg(feature = "serde")]
 pub use format::Serde;
 pub use format::{BoxError, Format, Prost, Raw, Strict};

@@ -19,16 +19,20 @@ pub enum Operation {
     Decode,
     /// Also copies the stream into the buffer once.
     DecodeCopied,
+    /// Like `Decode`, but the entries may borrow their data from the buffer.
+    DecodeInPlace,
 }
 
 impl Operation {
-    pub const ALL: [Self; 3] = [Self::Encode, Self::Decode, Self::DecodeCopied];
+    pub const ALL: [Self; 4] =
+        [Self::Encode, Self::Decode, Self::DecodeCopied, Self::DecodeInPlace];
 
     pub fn name(self) -> &'static str {
         match self {
             Self::Encode => "encode",
             Self::Decode => "decode",
             Self::DecodeCopied => "decode with copy",
+            Self::DecodeInPlace => "decode in place",
         }
     }
 }
@@ -57,6 +61,11 @@ pub trait Codec: Debug {
 
     /// Decodes and drops all messages that are complete.
     fn drain(&mut self, tally: &mut Tally) -> Result<(), String>;
+
+    /// Does the same with borrowed entries, if the codec has them.
+    fn drain_in_place(&mut self, tally: &mut Tally) -> Result<(), String> {
+        self.drain(tally)
+    }
 
     /// Returns how many bytes the codec has copied since [`load`](Self::load).
     fn copied_bytes(&self) -> u64;
@@ -214,7 +223,7 @@ impl<'a> Prepared<'a> {
     ) -> Result<Duration, String> {
         let passed = match operation {
             Operation::Encode => self.encode(begin_steady),
-            Operation::Decode | Operation::DecodeCopied => self.decode(operation, begin_steady),
+            _ => self.decode(operation, begin_steady),
         };
         passed.map_err(|error| format!("{}: {error}", operation.name()))
     }
@@ -266,7 +275,10 @@ impl<'a> Prepared<'a> {
             while !rest.is_empty() {
                 codec.read(&mut rest)?;
                 clock.time(|| {
-                    codec.drain(&mut tally)?;
+                    match operation {
+                        Operation::DecodeInPlace => codec.drain_in_place(&mut tally)?,
+                        _ => codec.drain(&mut tally)?,
+                    }
                     codec.make_room()
                 })?;
             }

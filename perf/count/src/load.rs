@@ -1,5 +1,6 @@
 //! The messages that all codecs encode and decode.
 
+use std::hint::black_box;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -42,10 +43,25 @@ impl Tally {
 
     /// Adds a message whose entries have so many bytes of data.
     #[inline]
-    pub(crate) fn add(&mut self, entries: impl ExactSizeIterator<Item = usize>) {
+    pub fn add(&mut self, entries: impl ExactSizeIterator<Item = usize>) {
         self.messages += 1;
         self.entries += entries.len() as u64;
         self.payload_bytes += entries.sum::<usize>() as u64;
+    }
+
+    /// Adds a borrowed entry. The compiler must compute each of its fields.
+    #[inline]
+    pub fn add_entry(&mut self, entry_type: i32, term: u64, index: u64, data: &[u8]) {
+        black_box((entry_type, term, index, data));
+        self.entries += 1;
+        self.payload_bytes += data.len() as u64;
+    }
+
+    /// Adds the message of the last borrowed entries.
+    #[inline]
+    pub fn end_message(&mut self, index: u64, commit: u64) {
+        black_box((index, commit));
+        self.messages += 1;
     }
 }
 

@@ -160,6 +160,19 @@ impl Codec for Ours {
         Ok(())
     }
 
+    fn drain_in_place(&mut self, tally: &mut Tally) -> Result<(), String> {
+        let Decoder::Msgappv2(decoder) = &mut self.decoder else { return self.drain(tally) };
+        loop {
+            let decoded = decoder.decode_in_place(&mut self.received, |head, entries| {
+                entries.for_each(|it| tally.add_entry(it.entry_type.0, it.term, it.index, it.data));
+                tally.end_message(head.index, head.commit);
+            });
+            if decoded.map_err(|error| error.to_string())?.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
     fn copied_bytes(&self) -> u64 {
         let received = self.received.stats();
         let queued: u64 = self.followers.iter().map(|(_, queue)| queue.copied_bytes()).sum();

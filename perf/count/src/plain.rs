@@ -23,7 +23,7 @@ pub struct Plain {
     /// The payload bytes before each message.
     payload_bytes: Vec<u64>,
     followers: Vec<(Encoder, BytesMut)>,
-    received: BytesMut,
+    received: Received,
     decoder: Decoder,
     copied_bytes: u64,
 }
@@ -36,7 +36,7 @@ impl Plain {
             messages: Vec::new(),
             payload_bytes: Vec::new(),
             followers: vec![Default::default(); followers],
-            received: BytesMut::new(),
+            received: Received::default(),
             decoder: Decoder::default(),
             copied_bytes: 0,
         }
@@ -82,21 +82,17 @@ impl Codec for Plain {
     }
 
     fn make_room(&mut self) -> Result<(), String> {
-        let (rest, before) = (self.received.len(), self.received.as_ptr());
-        self.received.reserve(BUFFER_BYTES.saturating_sub(rest).max(ROOM_BYTES_MIN));
-        if self.received.as_ptr() != before {
-            self.copied_bytes += rest as u64;
-        }
+        self.copied_bytes += self.received.make_room();
         Ok(())
     }
 
     fn read(&mut self, from: &mut Bytes) -> Result<(), String> {
-        fill(&mut self.received, from);
+        self.received.read(from);
         Ok(())
     }
 
     fn drain(&mut self, tally: &mut Tally) -> Result<(), String> {
-        while let Some(message) = self.decoder.decode(self.kind, &mut self.received)? {
+        while let Some(message) = self.decoder.decode(self.kind, &mut self.received.bytes)? {
             tally.add(message.entries.iter().map(|entry| entry.data().len()));
             black_box(&message);
         }
@@ -105,6 +101,25 @@ impl Codec for Plain {
 
     fn copied_bytes(&self) -> u64 {
         self.copied_bytes
+    }
+}
+
+/// The buffer that a rival reads into.
+#[derive(Debug, Default)]
+pub struct Received {
+    pub bytes: BytesMut,
+}
+
+impl Received {
+    /// Makes room for the next read, and returns how many bytes that has copied.
+    pub fn make_room(&mut self) -> u64 {
+        let (rest, before) = (self.bytes.len(), self.bytes.as_ptr());
+        self.bytes.reserve(BUFFER_BYTES.saturating_sub(rest).max(ROOM_BYTES_MIN));
+        if self.bytes.as_ptr() == before { 0 } else { rest as u64 }
+    }
+
+    pub fn read(&mut self, from: &mut Bytes) {
+        fill(&mut self.bytes, from);
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::io::{self, IoSlice};
 use std::net::TcpListener;
-use std::ops::Range;
+use std::ops::{Deref, Range};
 use std::pin::pin;
 use std::sync::LazyLock;
 
@@ -15,11 +15,10 @@ use futures_util::{FutureExt, Stream, StreamExt, stream};
 use prost::encoding::{decode_varint, encode_varint};
 use raftwire_embedded::{Network, VALUE_BYTES_MAX};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
 use super::node::{Outcome, VALUE_BYTE};
 use super::plain;
-use super::socket::{self, Counted};
+use super::socket::{self, ReadHalf, WriteHalf};
 
 pub(super) const ABOUT: &str = "The limit without deferred appends: the same raft in the same \
     three processes, with one TCP \
@@ -38,17 +37,19 @@ const READ_ROOM: Range<usize> = 1 << 10..250_000;
 
 /// A message whose head consists of numbers.
 pub(super) trait Flat: Sized + Send + 'static {
+    type Payload: Deref<Target = [u8]> + Default + Into<Bytes>;
+
     /// Writes the head, which includes the length of each payload.
     fn put(&self, head: &mut Vec<u8>);
 
-    fn payloads(&self) -> impl Iterator<Item = &Bytes>;
+    fn payloads(&mut self) -> impl Iterator<Item = &mut Self::Payload>;
 
     /// Reads the head. `payload` returns the next payload, which has the given length.
     fn get(head: &mut &[u8], payload: impl FnMut(u64) -> Outcome<Bytes>) -> Outcome<Self>;
 }
 
 /// Turns a connection into its messages: [`read`], or that of the plain socket.
-pub(super) type Read<T> = fn(OwnedReadHalf) -> BoxStream<'static, T>;
+pub(super) type Read<T> = fn(ReadHalf) -> BoxStream<'static, T>;
 
 /// Returns the reader of the plain or the bare socket. Other networks have none.
 pub(super) fn reader<T: Flat>(network: Network) -> Option<Read<T>> {
@@ -87,7 +88,7 @@ pub(super) async fn call<T: Flat>(
     read: Read<T>,
     requests: impl Stream<Item = T> + Send + 'static,
 ) -> Outcome<BoxStream<'static, T>> {
-    let (from, to) = socket::connect(&url.parse()?).await?.0.into_split();
+    let (from, to) = socket::connect(&url.parse()?).await?.halves();
     let (mut answers, mut writing) = (read(from), write(to, requests).boxed().fuse());
     let answers = stream::poll_fn(move |cx| {
         // If a write fails, the answers end too.
@@ -105,27 +106,27 @@ pub(super) fn serve<T: Flat>(
 ) -> Outcome<()> {
     let mut sockets = socket::accept(listener)?;
     tokio::spawn(async move {
-        while let Some(Ok(Counted(socket))) = sockets.next().await {
-            let (from, to) = socket.into_split();
+        while let Some(Ok(socket)) = sockets.next().await {
+            let (from, to) = socket.halves();
             tokio::spawn(write(to, answer(read(from))));
         }
     });
     Ok(())
 }
 
-async fn write<T: Flat>(socket: OwnedWriteHalf, messages: impl Stream<Item = T>) -> Outcome<()> {
-    let (mut socket, mut messages) = (Counted(socket), pin!(messages.fuse()));
+async fn write<T: Flat>(mut socket: WriteHalf, messages: impl Stream<Item = T>) -> Outcome<()> {
+    let mut messages = pin!(messages.fuse());
     let mut batch = Batch::default();
     while let Some(first) = messages.next().await {
-        let mut bytes = batch.put(&first)?;
+        let mut bytes = batch.put(first)?;
         while bytes < WRITE_BYTES
             && let Some(Some(next)) = messages.next().now_or_never()
         {
-            bytes += batch.put(&next)?;
+            bytes += batch.put(next)?;
         }
         batch.write(&mut socket).await?;
     }
-    Ok(())
+    Ok(socket.shutdown().await?)
 }
 
 #[derive(Default)]
@@ -137,7 +138,7 @@ struct Batch {
 
 impl Batch {
     /// Adds a message, and returns its length.
-    fn put(&mut self, message: &impl Flat) -> Outcome<usize> {
+    fn put(&mut self, mut message: impl Flat) -> Outcome<usize> {
         let start = self.copied.len();
         self.copied.extend_from_slice(&[0; 8]);
         message.put(&mut self.copied);
@@ -146,7 +147,7 @@ impl Batch {
             payload_bytes += payload.len();
             match payload.len() {
                 ..GATHER_BYTES_MIN => self.copied.extend_from_slice(payload),
-                _ => self.gathered.push((self.copied.len(), payload.clone())),
+                _ => self.gathered.push((self.copied.len(), std::mem::take(payload).into())),
             }
         }
         let lengths = [u32::try_from(head_bytes)?, u32::try_from(payload_bytes)?];
@@ -154,7 +155,7 @@ impl Batch {
         Ok(head_bytes + payload_bytes)
     }
 
-    async fn write(&mut self, socket: &mut Counted<OwnedWriteHalf>) -> io::Result<()> {
+    async fn write(&mut self, socket: &mut WriteHalf) -> io::Result<()> {
         let (mut slices, mut start) = (Vec::new(), 0);
         for (end, payload) in &self.gathered {
             slices.extend((start < *end).then(|| IoSlice::new(&self.copied[start..*end])));
@@ -173,12 +174,12 @@ impl Batch {
         }
         self.copied.clear();
         self.gathered.clear();
-        Ok(())
+        socket.flush().await
     }
 }
 
 /// Returns a stream of the received messages. The stream ends at the first error.
-pub(super) fn read<T: Flat>(socket: OwnedReadHalf) -> BoxStream<'static, T> {
+pub(super) fn read<T: Flat>(socket: ReadHalf) -> BoxStream<'static, T> {
     let reader = Reader { socket, buffer: vec![0; READ_ROOM.end], unread: 0..0 };
     let next = |(mut reader, mut head): (Reader, Vec<u8>)| async move {
         Some((reader.message(&mut head).await.ok()?, (reader, head)))
@@ -187,7 +188,7 @@ pub(super) fn read<T: Flat>(socket: OwnedReadHalf) -> BoxStream<'static, T> {
 }
 
 struct Reader {
-    socket: OwnedReadHalf,
+    socket: ReadHalf,
     buffer: Vec<u8>,
     unread: Range<usize>,
 }
@@ -226,12 +227,14 @@ mod tests {
     use super::*;
 
     impl Flat for Vec<Bytes> {
+        type Payload = Bytes;
+
         fn put(&self, head: &mut Vec<u8>) {
             self.iter().for_each(|payload| put([payload.len() as u64], head));
         }
 
-        fn payloads(&self) -> impl Iterator<Item = &Bytes> {
-            self.iter()
+        fn payloads(&mut self) -> impl Iterator<Item = &mut Self::Payload> {
+            self.iter_mut()
         }
 
         fn get(head: &mut &[u8], mut payload: impl FnMut(u64) -> Outcome<Bytes>) -> Outcome<Self> {

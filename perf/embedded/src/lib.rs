@@ -7,6 +7,7 @@
 pub mod tuned;
 
 use std::iter::Sum;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,7 @@ use serde::{Deserialize, Serialize};
 /// A hash of the sources and the profile. The command compares its own with that of the program.
 pub const BUILD: &str = env!("RAFTWIRE_BUILD");
 
-/// The id of the node that leads, and proposes all values.
+/// The id of the node that leads.
 pub const LEADER: u64 = 1;
 
 pub const VALUE_BYTES_MAX: u32 = 65_536;
@@ -38,6 +39,8 @@ pub enum Network {
     Raftwire,
     /// raftwire with pipelined notices. Only for openraft 0.9.
     Pipelined,
+    /// raftwire with commands in the format `Postcard`. Only for openraft 0.9.
+    Postcard,
     Tonic,
     /// Only for openraft.
     Json,
@@ -65,6 +68,8 @@ pub struct Commands {
     pub has_vector: bool,
     /// Whether commands that wait together share an entry.
     pub are_packed: bool,
+    /// Whether the loads run at a follower.
+    pub are_forwarded: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -73,6 +78,8 @@ pub struct Start {
     pub kind: Kind,
     /// The URL that the other nodes must dial, if a relay is in front of this node.
     pub advertised: Option<String>,
+    /// With a folder, the node runs as in production: with TLS, and with a log on the disk.
+    pub folder: Option<PathBuf>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use futures_util::stream::{self, BoxStream, StreamExt};
 use raftwire::transport::PeerStats;
 use raftwire_embedded::Load;
+use tokio::sync::mpsc::{self, UnboundedSender};
 
 pub(super) type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -19,7 +21,7 @@ pub(super) trait Node: Send + Sync {
     /// Connects to the other nodes. The leader returns once it leads.
     fn connect(&self, urls: Vec<String>) -> BoxFuture<'_, Outcome<()>>;
 
-    /// Runs a load on the leader. Returns the number of values once all nodes have them.
+    /// Runs a load, and returns the number of values. The leader returns once all nodes have them.
     fn run(&self, load: Load) -> BoxFuture<'_, Outcome<u64>>;
 
     /// Sends the leader's commit index now, so that the followers need not wait for a heartbeat to apply the last entries.
@@ -41,4 +43,10 @@ pub(super) async fn streams_open(node: &dyn Node) {
 
 pub(super) fn value(load: Load) -> Bytes {
     vec![VALUE_BYTE; load.bytes as usize].into()
+}
+
+/// Returns a queue of messages that wait for a connection.
+pub(super) fn outgoing<T: Send + 'static>() -> (UnboundedSender<T>, BoxStream<'static, T>) {
+    let (sender, mut queued) = mpsc::unbounded_channel();
+    (sender, stream::poll_fn(move |cx| queued.poll_recv(cx)).boxed())
 }

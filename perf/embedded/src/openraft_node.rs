@@ -8,6 +8,7 @@ use raftwire::{ClusterId, MemberId};
 use raftwire_embedded::Commands;
 
 use crate::node::Outcome;
+use crate::production::{TLS, peer_url};
 
 /// On a busy machine, the default timeout would cause elections.
 pub(super) const ELECTION_MS: Range<u64> = 20_000..21_000;
@@ -17,7 +18,8 @@ pub(super) const PURGE_PAUSE: Duration = Duration::from_millis(20);
 
 pub(super) fn host_settings(id: MemberId, url: &str) -> Outcome<TransportConfig> {
     let mut settings = TransportConfig::new(id, ClusterId(1));
-    settings.urls = vec![url.parse()?];
+    settings.urls = vec![peer_url(url).parse()?];
+    settings.tls = TLS.get().cloned();
     Ok(settings)
 }
 
@@ -27,7 +29,7 @@ pub(super) fn kept_entries(shape: Commands) -> u64 {
     ((256 << 20) / u64::from(shape.value_bytes.max(1))).min(entries_max)
 }
 
-/// Defines `config` and the node `Openraft`. The module needs the functions `commands` and `pack`, and the names of its release.
+/// Defines `config` and the node `Openraft`. The module needs `commands`, `pack`, `ToLeader`, and the names of its release.
 macro_rules! define_node {
     () => {
         use futures_util::future::{BoxFuture, try_join_all};
@@ -37,14 +39,15 @@ macro_rules! define_node {
         use std::time::Instant;
         use $crate::node::{HEARTBEAT_MS, Node, streams_open};
         use $crate::openraft_node::{ELECTION_MS, PURGE_PAUSE};
-        use $crate::packer::Packer;
+        use $crate::{batcher::Batcher, production::peer_url};
 
         pub(super) struct Openraft {
             id: u64,
             raft: Raft,
             shape: Commands,
-            /// Only the other contenders have one.
-            packer: Option<Packer<Command>>,
+            network: Network,
+            /// Only the other contenders have one, and only if they pack or forward.
+            batcher: std::sync::OnceLock<Batcher<Command>>,
             /// Only the contender `raftwire` has them.
             ours: Option<(Transport<Message>, Forwarder<Types>)>,
         }
@@ -64,12 +67,19 @@ macro_rules! define_node {
         impl Node for Openraft {
             fn connect(&self, urls: Vec<String>) -> BoxFuture<'_, Outcome<()>> {
                 Box::pin(async move {
+                    if self.ours.is_none() && (self.shape.are_packed || self.id != LEADER) {
+                        self.batcher.get_or_init(|| self.start_batcher(&urls[0]));
+                    }
                     if self.id == LEADER {
-                        let nodes = (1..).zip(urls.into_iter().map(BasicNode::new));
+                        let url = |it: String| if self.ours.is_some() { peer_url(&it) } else { it };
+                        let nodes = (1..).zip(urls.into_iter().map(url).map(BasicNode::new));
                         self.raft.initialize(nodes.collect::<BTreeMap<_, _>>()).await?;
                         let wait = self.raft.wait(Some(ANSWER_TIME_MAX));
                         wait.applied_index_at_least(Some(1), "the election").await?;
                         streams_open(self).await;
+                        if self.shape.are_forwarded {
+                            tokio::spawn(purge(self.raft.clone(), self.shape));
+                        }
                     }
                     Ok(())
                 })
@@ -81,11 +91,13 @@ macro_rules! define_node {
                     let propose = |_| tokio::spawn(self.propose(command.clone(), end));
                     let counts = tokio::select! {
                         counts = try_join_all((0..load.window).map(propose)) => counts?,
-                        Err(error) = self.purge() => return Err(error),
+                        Err(error) = purge(self.raft.clone(), self.shape) => return Err(error),
                     };
-                    let wait = self.raft.wait(Some(ANSWER_TIME_MAX));
-                    wait.metrics(|it| at_all_nodes(it) == it.last_log_index, "the followers")
-                        .await?;
+                    if self.id == LEADER {
+                        let wait = self.raft.wait(Some(ANSWER_TIME_MAX));
+                        wait.metrics(|it| at_all_nodes(it) == it.last_log_index, "the followers")
+                            .await?;
+                    }
                     counts.into_iter().sum()
                 })
             }
@@ -111,18 +123,37 @@ macro_rules! define_node {
                 forwarder.set_packing(shape.are_packed.then_some(packing));
                 let ours =
                     Some((host.transport().clone(), forwarder.with_timeout(ANSWER_TIME_MAX)));
-                Self { id, raft, shape, packer: None, ours }
+                Self { ours, ..Self::on_other(id, raft, shape, Network::Raftwire) }
             }
 
-            fn on_other(id: u64, raft: Raft, shape: Commands) -> Self {
-                let shared = raft.clone();
-                let write = move |command| {
-                    let raft = shared.clone();
-                    async move { raft.client_write(command).await.is_ok() }
-                };
-                let packer =
-                    shape.are_packed.then(|| Packer::start(shape.value_bytes, pack, write));
-                Self { id, raft, shape, packer, ours: None }
+            fn on_other(id: u64, raft: Raft, shape: Commands, network: Network) -> Self {
+                Self { id, raft, shape, network, batcher: Default::default(), ours: None }
+            }
+
+            fn start_batcher(&self, leader_url: &str) -> Batcher<Command> {
+                let Self { id, shape, network, .. } = *self;
+                let idle = tokio::sync::Mutex::new(Vec::<ToLeader>::new());
+                let shared = Arc::new((self.raft.clone(), leader_url.to_owned(), idle));
+                Batcher::start(shape.value_bytes, move |mut commands| {
+                    let shared = shared.clone();
+                    async move {
+                        let (raft, url, idle) = &*shared;
+                        if shape.are_packed && commands.len() > 1 {
+                            commands = vec![pack(commands)];
+                        }
+                        if id == LEADER {
+                            return Ok(raft.client_write(commands.remove(0)).await.map(drop)?);
+                        }
+                        let kept = idle.lock().await.pop();
+                        let mut leader = match kept {
+                            Some(leader) => leader,
+                            None => Box::pin(ToLeader::connect(network, url)).await?,
+                        };
+                        leader.write(commands).await?;
+                        idle.lock().await.push(leader);
+                        Ok(())
+                    }
+                })
             }
 
             /// Returns a future that writes one value at a time until `end`. Its result is the number of writes.
@@ -130,15 +161,15 @@ macro_rules! define_node {
             where
                 F: Fn(u64) -> Command + Send + 'static,
             {
-                let (raft, packer) = (self.raft.clone(), self.packer.clone());
+                let (raft, batcher) = (self.raft.clone(), self.batcher.get().cloned());
                 let forwarder = self.ours.as_ref().map(|it| it.1.clone());
                 Box::pin(async move {
                     let mut count = 0;
                     while count == 0 || Instant::now() < end {
                         let command = command(count);
-                        match (&forwarder, &packer) {
+                        match (&forwarder, &batcher) {
                             (Some(forwarder), _) => _ = forwarder.write(command).await?,
-                            (_, Some(packer)) => packer.write(command).await?,
+                            (_, Some(batcher)) => batcher.write(command).await?,
                             (None, None) => _ = raft.client_write(command).await?,
                         }
                         count += 1;
@@ -146,17 +177,17 @@ macro_rules! define_node {
                     Ok(count)
                 })
             }
+        }
 
-            /// Removes old entries that all followers have, again and again.
-            async fn purge(&self) -> Outcome<()> {
-                let kept = kept_entries(self.shape);
-                loop {
-                    let metrics = self.raft.wait(None).metrics(|_| true, "any metrics").await?;
-                    if let Some(last) = at_all_nodes(&metrics).filter(|last| *last > kept) {
-                        self.raft.trigger().purge_log(last - kept).await?;
-                    }
-                    tokio::time::sleep(PURGE_PAUSE).await;
+        /// Removes old entries that all followers have, again and again. It does nothing at a follower.
+        async fn purge(raft: Raft, shape: Commands) -> Outcome<()> {
+            let kept = kept_entries(shape);
+            loop {
+                let metrics = raft.wait(None).metrics(|_| true, "any metrics").await?;
+                if let Some(last) = at_all_nodes(&metrics).filter(|last| *last > kept) {
+                    raft.trigger().purge_log(last - kept).await?;
                 }
+                tokio::time::sleep(PURGE_PAUSE).await;
             }
         }
 

@@ -8,11 +8,10 @@ use futures_util::{StreamExt, stream};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
-use tokio::net::tcp::OwnedReadHalf;
 
 use super::bare::Flat;
 use super::node::Outcome;
-use super::socket::Counted;
+use super::socket::{ReadHalf, Socket};
 
 pub(super) const ABOUT: &str = "What an application writes for itself: one TCP connection to each \
     follower for both directions, without timers, limits or checks. With openraft 0.9, the calling task \
@@ -40,7 +39,7 @@ impl Received {
         Ok(&self.0[..count])
     }
 
-    async fn flat<T: Flat>(&mut self, from: &mut OwnedReadHalf) -> Outcome<T> {
+    async fn flat<T: Flat>(&mut self, from: &mut ReadHalf) -> Outcome<T> {
         let mut lengths = self.peek(8, from).await?;
         let start = 8 + lengths.get_u32_le() as usize;
         let end = start + lengths.get_u32_le() as usize;
@@ -56,8 +55,8 @@ impl Received {
 }
 
 /// Returns a stream of the received messages, with their payloads. The stream ends at the first error.
-pub(super) fn read<T: Flat>(socket: OwnedReadHalf) -> BoxStream<'static, T> {
-    let next = |(mut received, mut socket): (Received, OwnedReadHalf)| async move {
+pub(super) fn read<T: Flat>(socket: ReadHalf) -> BoxStream<'static, T> {
+    let next = |(mut received, mut socket): (Received, ReadHalf)| async move {
         Some((received.flat(&mut socket).await.ok()?, (received, socket)))
     };
     stream::unfold((Received::default(), socket), next).boxed()
@@ -65,13 +64,13 @@ pub(super) fn read<T: Flat>(socket: OwnedReadHalf) -> BoxStream<'static, T> {
 
 /// A connection that alternates between a request and its answer, both encoded with postcard.
 pub(super) struct Typed {
-    socket: Counted,
+    socket: Socket,
     received: Received,
     unsent: Vec<u8>,
 }
 
 impl Typed {
-    pub(super) fn new(socket: Counted) -> Self {
+    pub(super) fn new(socket: Socket) -> Self {
         Self { socket, received: Received::default(), unsent: Vec::new() }
     }
 
@@ -81,7 +80,8 @@ impl Typed {
         postcard::to_io(value, &mut self.unsent)?;
         let length = u32::try_from(self.unsent.len() - 4)?;
         self.unsent[..4].copy_from_slice(&length.to_le_bytes());
-        Ok(self.socket.write_all(&self.unsent).await?)
+        self.socket.write_all(&self.unsent).await?;
+        Ok(self.socket.flush().await?)
     }
 
     pub(super) async fn receive<T: DeserializeOwned>(&mut self) -> Outcome<T> {

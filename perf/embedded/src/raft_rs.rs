@@ -1,32 +1,32 @@
 //! A node of raft-rs with its log in memory. All networks run the same loop.
 
+#![allow(clippy::useless_conversion, reason = "each codec of raft-rs has other types")]
+
 use std::collections::BTreeMap;
 use std::net::TcpListener;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use bytes::{BufMut, Bytes};
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, stream};
-use protobuf::{Message as _, ProtobufEnum};
 use raft::eraftpb::{Entry, Message, MessageType};
 use raft::storage::MemStorage;
-use raft::{RawNode, StateRole};
-use raftwire::transport::{PeerStats, Transport};
+use raft::{INVALID_ID, RawNode};
+use raftwire::transport::PeerStats;
 use raftwire::{ClusterId, MemberId};
 use raftwire_embedded::tuned::tuned_endpoint;
 use raftwire_embedded::{LEADER, Load, Network};
-use raftwire_raft_rs::{Inbox, Input};
-use tokio::runtime::Handle;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::oneshot;
-use tonic::codec::EncodeBuf;
 
 use super::bare::{self, Flat};
-use super::grpc::{self, Coded};
+use super::grpc;
 use super::ledger::Ledger;
-use super::node::{HEARTBEAT_MS, Node, Outcome, streams_open, value};
+use super::node::{HEARTBEAT_MS, Node, Outcome, outgoing, streams_open, value};
+use super::production::{DISK, TLS, peer_url};
+use super::raft_codec::{self, Data, Input, Ours};
 use super::socket::Connector;
 
 /// How many entries a node applies between two compactions of its log.
@@ -38,6 +38,8 @@ static LOCAL: Mutex<BTreeMap<u64, UnboundedSender<Work>>> = Mutex::new(BTreeMap:
 #[allow(clippy::large_enum_variant, reason = "a box would cost an allocation for each message")]
 enum Work {
     Input(Input),
+    /// A message of another network than raftwire.
+    Message(Message),
     /// The ways to the other nodes, unless the network is raftwire.
     Connect(Vec<Way>),
     Run(Load, oneshot::Sender<u64>),
@@ -46,25 +48,10 @@ enum Work {
 
 type Way = Box<dyn Fn(Message) + Send>;
 
-impl Coded for Message {
-    fn put(&self, out: &mut EncodeBuf<'_>) -> Outcome<()> {
-        thread_local!(static BYTES: std::cell::RefCell<Vec<u8>> = const { std::cell::RefCell::new(Vec::new()) });
-        // `write_to_writer` would allocate 8 KiB for each message.
-        BYTES.with_borrow_mut(|bytes| {
-            bytes.clear();
-            self.write_to_vec(bytes)?;
-            out.put_slice(bytes);
-            Ok(())
-        })
-    }
-
-    fn get(bytes: Bytes) -> Outcome<Self> {
-        Ok(Self::parse_from_carllerche_bytes(&bytes)?)
-    }
-}
-
 /// Has the fields that a cluster needs which elects one leader and loses no message.
 impl Flat for Message {
+    type Payload = Data;
+
     fn put(&self, head: &mut Vec<u8>) {
         let Self { from, to, term, log_term, index, commit, reject, reject_hint, .. } = *self;
         bare::put([self.msg_type as u64, from, to, term, log_term, index, commit], head);
@@ -74,8 +61,8 @@ impl Flat for Message {
         }
     }
 
-    fn payloads(&self) -> impl Iterator<Item = &Bytes> {
-        self.entries.iter().map(|entry| &entry.data)
+    fn payloads(&mut self) -> impl Iterator<Item = &mut Self::Payload> {
+        self.entries.iter_mut().map(|entry| &mut entry.data)
     }
 
     fn get(head: &mut &[u8], mut payload: impl FnMut(u64) -> Outcome<Bytes>) -> Outcome<Self> {
@@ -84,10 +71,11 @@ impl Flat for Message {
         let mut entries = Vec::with_capacity(head.len().min(usize::try_from(count)?));
         for _ in 0..count {
             let [term, index, bytes] = bare::get(head)?;
-            entries.push(Entry { term, index, data: payload(bytes)?, ..Entry::default() });
+            entries.push(Entry { term, index, data: payload(bytes)?.into(), ..Entry::default() });
         }
-        let msg_type = MessageType::from_i32(msg_type.try_into()?).ok_or("unknown message type")?;
-        let (reject, entries) = (reject == 1, entries.into());
+        let msg_type =
+            raft_codec::message_type(msg_type.try_into()?).ok_or("unknown message type")?;
+        let (msg_type, reject, entries) = (msg_type.into(), reject == 1, entries.into());
         let head = Self { msg_type, from, to, term, log_term, index, commit, ..Self::default() };
         Ok(Self { reject, reject_hint, entries, ..head })
     }
@@ -96,22 +84,16 @@ impl Flat for Message {
 pub(super) struct RaftRs {
     id: u64,
     network: Network,
-    transport: Option<Transport<Message>>,
+    ours: Option<Ours>,
     work: UnboundedSender<Work>,
     /// What a follower sends back on the leader's socket.
     answers: UnboundedSender<Message>,
 }
 
-/// Returns a queue of messages that wait for a connection.
-fn outgoing() -> (UnboundedSender<Message>, BoxStream<'static, Message>) {
-    let (sender, mut queued) = mpsc::unbounded_channel();
-    (sender, stream::poll_fn(move |cx| queued.poll_recv(cx)).boxed())
-}
-
 /// Passes the messages of a connection to the node.
 fn deliver(messages: BoxStream<'static, Message>, work: UnboundedSender<Work>) {
     tokio::spawn(messages.for_each(move |message| {
-        drop(work.send(Work::Input(Input::Message(message))));
+        drop(work.send(Work::Message(message)));
         std::future::ready(())
     }));
 }
@@ -123,15 +105,14 @@ pub(super) fn start(
     ledger: Ledger,
 ) -> Outcome<RaftRs> {
     let (work, queued) = mpsc::unbounded_channel();
-    let (sender, mut transport) = (work.clone(), None);
+    let (sender, mut ours) = (work.clone(), None);
     let (answers, unsent) = outgoing();
     match network {
-        Network::Raftwire | Network::Pipelined => {
-            let config = raftwire_raft_rs::config(MemberId(id), ClusterId(1));
-            let started = transport.insert(Transport::new(config)?);
-            let inbox = Inbox::new(move |input| drop(sender.send(Work::Input(input))));
-            started.start(Arc::new(inbox), &Handle::current())?;
-            started.serve(listener)?;
+        Network::Raftwire | Network::Pipelined | Network::Postcard => {
+            let mut config = raft_codec::config(MemberId(id), ClusterId(1));
+            config.tls = TLS.get().cloned();
+            let deliver = move |input| drop(sender.send(Work::Input(input)));
+            ours = Some(Ours::start(config, listener, deliver)?);
         }
         Network::Tonic => grpc::serve(listener, move |messages| {
             deliver(messages, sender.clone());
@@ -159,14 +140,14 @@ pub(super) fn start(
     let log = MemStorage::new_with_conf_state((vec![1, 2, 3], vec![]));
     let raft = RawNode::new(&config, log, &slog::Logger::root(slog::Discard, slog::o!()))?;
     let (ways, run) = (Vec::new(), None);
-    let node = Loop { raft, transport: transport.clone(), ways, run, ledger, compacted: 0 };
+    let node = Loop { raft, ours: ours.clone(), ways, run, ledger, compacted: 0 };
     tokio::spawn(async {
         if let Err(error) = node.run(queued).await {
             eprintln!("raft-rs: {error}");
         }
     });
     tokio::spawn(send_heartbeats(work.clone()));
-    Ok(RaftRs { id, network, transport, work, answers })
+    Ok(RaftRs { id, network, ours, work, answers })
 }
 
 /// Triggers heartbeats. After a send queue overflows, raft-rs may need a heartbeat response to resume replication.
@@ -197,7 +178,7 @@ impl RaftRs {
         }
         let local = LOCAL.lock().unwrap_or_else(PoisonError::into_inner).get(&id).cloned();
         let sender = local.ok_or("the node is not started")?;
-        Ok(Box::new(move |message| drop(sender.send(Work::Input(Input::Message(message))))))
+        Ok(Box::new(move |message| drop(sender.send(Work::Message(message)))))
     }
 }
 
@@ -206,9 +187,11 @@ impl Node for RaftRs {
         Box::pin(async move {
             let mut ways = Vec::new();
             for (id, url) in (1..).zip(&urls) {
-                match &self.transport {
+                match self.ours.as_ref().map(Ours::transport) {
                     Some(_) if id == self.id => {}
-                    Some(transport) => transport.add_peer(MemberId(id), &[url.parse()?])?,
+                    Some(transport) => {
+                        transport.add_peer(MemberId(id), &[peer_url(url).parse()?])?
+                    }
                     None => ways.push(self.way_to(id, url).await?),
                 }
             }
@@ -230,14 +213,14 @@ impl Node for RaftRs {
     }
 
     fn peers(&self) -> Vec<PeerStats> {
-        self.transport.iter().flat_map(Transport::stats).collect()
+        self.ours.iter().flat_map(|ours| ours.transport().stats()).collect()
     }
 }
 
 /// A node without ticks. The leader is elected once.
 struct Loop {
     raft: RawNode<MemStorage>,
-    transport: Option<Transport<Message>>,
+    ours: Option<Ours>,
     ways: Vec<Way>,
     run: Option<Run>,
     ledger: Ledger,
@@ -246,9 +229,10 @@ struct Loop {
 
 struct Run {
     load: Load,
-    value: Bytes,
+    value: Data,
     end: Instant,
     proposed: u64,
+    applied: u64,
     done: oneshot::Sender<u64>,
 }
 
@@ -259,6 +243,7 @@ impl Loop {
             for work in batch.drain(..) {
                 match work {
                     Work::Input(input) => input.apply(&mut self.raft)?,
+                    Work::Message(message) => raft_codec::step(&mut self.raft, message)?,
                     Work::Heartbeat => self.raft.ping(),
                     Work::Connect(ways) => {
                         self.ways = ways;
@@ -267,53 +252,56 @@ impl Loop {
                         }
                     }
                     Work::Run(load, done) => {
-                        let (value, end) = (value(load), Instant::now() + load.time);
-                        self.run = Some(Run { load, value, end, proposed: 0, done });
+                        let (value, end) = (value(load).into(), Instant::now() + load.time);
+                        self.run = Some(Run { load, value, end, proposed: 0, applied: 0, done });
                     }
                 }
             }
             self.propose()?;
             while self.raft.has_ready() {
-                self.handle_ready()?;
+                self.handle_ready().await?;
                 self.propose()?;
             }
         }
         Ok(())
     }
 
-    /// Fills the window with one proposal, or ends the run once all nodes have all entries.
+    /// Fills the window with one proposal, or ends the run. The leader ends it once all nodes have all entries.
     fn propose(&mut self) -> Outcome<()> {
         let raft = &self.raft.raft;
-        let Some(run) = self.run.as_mut().filter(|_| raft.state == StateRole::Leader) else {
+        let Some(run) = self.run.as_mut().filter(|_| raft.leader_id != INVALID_ID) else {
             return Ok(());
         };
-        let last = raft.raft_log.last_index();
+        let (from, last) = (raft.id, raft.raft_log.last_index());
+        let open = match from {
+            LEADER => last - raft.raft_log.committed,
+            _ => run.proposed - run.applied,
+        };
         if run.proposed > 0 && Instant::now() >= run.end {
-            if raft.prs().iter().all(|(_, progress)| progress.matched == last) {
+            if open == 0 && (from != LEADER || raft.prs().iter().all(|it| it.1.matched == last)) {
                 self.run.take().map(|run| run.done.send(run.proposed));
             }
             return Ok(());
         }
-        let room = (run.load.window as u64).saturating_sub(last - raft.raft_log.committed);
+        let room = (run.load.window as u64).saturating_sub(open);
         if room > 0 {
             run.proposed += room;
             let entry = |_| Entry { data: run.value.clone(), ..Entry::default() };
-            let msg_type = MessageType::MsgPropose;
+            let msg_type = MessageType::MsgPropose.into();
             let entries = (0..room).map(entry).collect();
-            self.raft.raft.step(Message {
-                msg_type,
-                from: LEADER,
-                entries,
-                ..Message::default()
-            })?;
+            self.raft.raft.step(Message { msg_type, from, entries, ..Message::default() })?;
         }
         Ok(())
     }
 
-    fn handle_ready(&mut self) -> Outcome<()> {
+    async fn handle_ready(&mut self) -> Outcome<()> {
         let (mut ready, log) = (self.raft.ready(), self.raft.store().clone());
         self.send(ready.take_messages());
         log.wl().append(ready.entries())?;
+        if let Some(disk) = DISK.get().filter(|_| ready.must_sync()) {
+            let values: Vec<&[u8]> = ready.entries().iter().map(|entry| &entry.data[..]).collect();
+            disk.write(values.concat()).await?;
+        }
         if let Some(state) = ready.hs() {
             log.wl().set_hardstate(state.clone());
         }
@@ -333,16 +321,17 @@ impl Loop {
         Ok(())
     }
 
-    fn apply(&self, entries: &[Entry]) {
+    fn apply(&mut self, entries: &[Entry]) {
         // The first entry of a leader has no value.
         for entry in entries.iter().filter(|entry| !entry.data.is_empty()) {
             self.ledger.apply(entry.index, 0, &entry.data);
+            self.run.iter_mut().for_each(|run| run.applied += 1);
         }
     }
 
     fn send(&mut self, messages: Vec<Message>) {
-        if let Some(transport) = &self.transport {
-            return raftwire_raft_rs::send(transport, &mut self.raft, messages);
+        if let Some(ours) = &self.ours {
+            return ours.send(&mut self.raft, messages);
         }
         for message in messages {
             let way = usize::try_from(message.to - 1).ok().and_then(|at| self.ways.get(at));

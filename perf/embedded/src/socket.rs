@@ -8,14 +8,17 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 
-use futures_util::{Stream, stream};
+use futures_util::{Stream, StreamExt, stream};
 use hyper::Uri;
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
+use raftwire::tls::TlsStream;
 use raftwire_embedded::Writes;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tonic::codegen::{BoxFuture, Service};
+
+use crate::production::TLS;
 
 static CALLS: AtomicU64 = AtomicU64::new(0);
 static BYTES: AtomicU64 = AtomicU64::new(0);
@@ -25,27 +28,55 @@ pub(super) fn writes() -> Writes {
     Writes { calls: CALLS.load(Relaxed), bytes: BYTES.load(Relaxed) }
 }
 
-/// A socket, or one half of it.
-pub(super) struct Counted<S = TcpStream>(pub(super) S);
+/// A TCP socket, or one half of it.
+struct Counted<S = TcpStream>(S);
 
-fn with_nodelay(socket: TcpStream) -> io::Result<Counted> {
-    socket.set_nodelay(true).map(|()| Counted(socket))
+pub(super) type Socket = Box<dyn Link>;
+pub(super) type ReadHalf = Box<dyn AsyncRead + Send + Unpin>;
+pub(super) type WriteHalf = Box<dyn AsyncWrite + Send + Unpin>;
+
+/// A connection, with or without TLS.
+pub(super) trait Link: AsyncRead + AsyncWrite + Send + Sync + Unpin {
+    fn halves(self: Box<Self>) -> (ReadHalf, WriteHalf);
 }
 
-pub(super) async fn connect(url: &Uri) -> io::Result<Counted> {
+impl Link for Counted {
+    fn halves(self: Box<Self>) -> (ReadHalf, WriteHalf) {
+        let (from, to) = self.0.into_split();
+        (Box::new(from), Box::new(Counted(to)))
+    }
+}
+
+impl Link for TlsStream<Counted> {
+    fn halves(self: Box<Self>) -> (ReadHalf, WriteHalf) {
+        let (from, to) = tokio::io::split(self);
+        (Box::new(from), Box::new(to))
+    }
+}
+
+async fn open(socket: TcpStream, is_server: bool) -> io::Result<Socket> {
+    socket.set_nodelay(true)?;
+    Ok(match TLS.get() {
+        None => Box::new(Counted(socket)),
+        // The boxes keep the large handshakes out of the futures of the callers.
+        Some(tls) if is_server => Box::new(Box::pin(tls.accept(Counted(socket), None)).await?),
+        Some(tls) => Box::new(Box::pin(tls.connect(Counted(socket), "127.0.0.1")).await?),
+    })
+}
+
+pub(super) async fn connect(url: &Uri) -> io::Result<Socket> {
     let address = url.authority().ok_or_else(|| io::Error::other(format!("{url} has no host")))?;
-    with_nodelay(TcpStream::connect(address.as_str()).await?)
+    open(TcpStream::connect(address.as_str()).await?, false).await
 }
 
-/// Returns the connections that arrive.
+/// Returns the connections that arrive. A client may give up during its handshake, which is no error.
 pub(super) fn accept(
     listener: std::net::TcpListener,
-) -> io::Result<impl Stream<Item = io::Result<Counted>> + Unpin> {
+) -> io::Result<impl Stream<Item = io::Result<Socket>> + Unpin> {
     listener.set_nonblocking(true)?;
     let listener = TcpListener::from_std(listener)?;
-    Ok(stream::poll_fn(move |cx| {
-        listener.poll_accept(cx).map(|accepted| Some(accepted.and_then(|it| with_nodelay(it.0))))
-    }))
+    let accepted = stream::poll_fn(move |cx| listener.poll_accept(cx).map(Result::ok));
+    Ok(accepted.filter_map(|(socket, _)| async { open(socket, true).await.ok() }).map(Ok).boxed())
 }
 
 fn count(written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
@@ -96,13 +127,13 @@ impl AsyncRead for Counted {
     }
 }
 
-impl Connection for Counted {
+impl Connection for Socket {
     fn connected(&self) -> Connected {
-        self.0.connected()
+        Connected::new()
     }
 }
 
-impl tonic::transport::server::Connected for Counted {
+impl tonic::transport::server::Connected for Socket {
     type ConnectInfo = ();
 
     fn connect_info(&self) {}
@@ -113,7 +144,7 @@ impl tonic::transport::server::Connected for Counted {
 pub(super) struct Connector;
 
 impl Service<Uri> for Connector {
-    type Response = TokioIo<Counted>;
+    type Response = TokioIo<Socket>;
     type Error = io::Error;
     type Future = BoxFuture<Self::Response, Self::Error>;
 

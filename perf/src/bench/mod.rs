@@ -52,7 +52,7 @@ pub(crate) use stream::end::{Args as EndArgs, run as run_end};
 /// Without a command it measures all except `snapshot`, `embed` and `failover`, but the database only with `--full` or
 /// `--against`, and prints one screen. Each command prints its tables, and has options of its own.
 ///
-/// The codec is measured beside a plain prost codec. The transport is measured beside a tonic
+/// The codec is measured beside codecs on prost, quick-protobuf and buffa. The transport is measured beside a tonic
 /// stream, and beside prost over a length-delimited codec. `--against etcd` adds etcd's own code to
 /// all parts.
 ///

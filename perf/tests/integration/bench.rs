@@ -321,7 +321,7 @@ fn no_network_of_a_library_avoids_the_round_trip() {
     let report =
         measure("embed", &["--round-trip=20ms", "--proposers=1", "--groups=2", "--duration=60ms"]);
     let rows = far_rows(&report);
-    assert_eq!(rows.len(), 15, "all contenders except bare raft");
+    assert_eq!(rows.len(), 16, "all contenders except bare raft");
     for row in rows {
         assert!(expect(row, "round_trips") >= 1.0, "{row}");
         let followers = if row["operation"] == "send in groups" { 1.0 } else { 2.0 };
@@ -548,11 +548,20 @@ fn measures_both_raft_libraries_on_each_network_and_the_groups() {
     assert!(libraries.starts_with("openraft 0.10.") && libraries.contains(", raft 0."));
     let rows = list(&report, "rows");
     let mut expected = Vec::new();
-    let all = ["raftwire", "tonic", "JSON over HTTP", "plain socket", "bare socket", "bare raft"];
+    let postcard = "raftwire, postcard";
+    let all = [
+        "raftwire",
+        postcard,
+        "tonic",
+        "JSON over HTTP",
+        "plain socket",
+        "bare socket",
+        "bare raft",
+    ];
     for (operation, left_out) in [
-        ("commit with openraft", &[][..]),
+        ("commit with openraft", &[postcard][..]),
         ("commit with openraft 0.9", &["tonic", "JSON over HTTP", "bare socket"]),
-        ("commit with raft-rs", &["JSON over HTTP"]),
+        ("commit with raft-rs", &[postcard, "JSON over HTTP"]),
     ] {
         let contenders = all.into_iter().filter(|name| !left_out.contains(name));
         expected.extend(contenders.map(|name| [operation, "4 proposers of 65536", name]));
@@ -570,6 +579,26 @@ fn measures_both_raft_libraries_on_each_network_and_the_groups() {
         assert!(expect(row, "sent") > 2.0 * 65_536.0, "each follower gets each value: {row}");
         assert!(expect(row, "cpu_above_raft") < expect(row, "cpu"), "{row}");
     }
+}
+
+#[test]
+fn embed_measures_writers_at_a_follower_with_tls_and_fsync() {
+    let options = ["--production", "--at-follower", "--proposers=4", "--duration=10ms"];
+    let report = measure("embed", &options);
+    let rows = list(&report, "rows");
+    assert_eq!(rows.len(), 10, "{rows:?}");
+    for row in rows {
+        assert_eq!(row["input"], "4 proposers, at a follower, TLS, fsync, 1ms round trip");
+        assert!(expect(row, "relayed") > 2.0 * 256.0, "a value goes to the leader and back: {row}");
+    }
+}
+
+#[test]
+fn embed_measures_packed_vectors() {
+    let report = measure("embed", &["--pack", "--vector", "--proposers=8", "--duration=10ms"]);
+    let all = ["raftwire", "raftwire, postcard", "plain socket", "bare raft"];
+    let expected = all.map(|name| ["8 proposers, vector, packed", name]);
+    assert_eq!(columns(&report, ["input", "contender"]), expected);
 }
 
 #[test]

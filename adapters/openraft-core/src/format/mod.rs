@@ -1,10 +1,14 @@
 //! How an application's types become bytes.
 
+#[cfg(feature = "postcard")]
+mod postcard;
 mod spares;
 mod strict;
 #[cfg(feature = "serde")]
 mod tagged;
 
+#[cfg(feature = "postcard")]
+pub use self::postcard::Postcard;
 use crate::error::Error;
 use bytes::{Bytes, BytesMut};
 pub(crate) use spares::{CommandEncoder, SPARES};
@@ -18,7 +22,7 @@ pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// A way to turn values of type `T` into bytes and back.
 ///
-/// [`Raw`], [`Prost`] and `Serde` are ready-made. For another format, implement this trait on a type without fields.
+/// [`Raw`], [`Prost`], `Serde` and `Postcard` are ready-made. For another format, implement this trait on a type without fields.
 /// All nodes of a group must use the same format.
 #[diagnostic::on_unimplemented(
     message = "the format `{Self}` cannot encode `{T}`",

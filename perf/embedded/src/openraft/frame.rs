@@ -78,6 +78,8 @@ impl Coded for Frame {
 
 /// A membership arrives without its addresses. Only the leader needs them.
 impl Flat for Frame {
+    type Payload = Bytes;
+
     fn put(&self, head: &mut Vec<u8>) {
         for id in [self.vote, self.log_id, self.commit] {
             let Id { term, node, index } = id.unwrap_or_default();
@@ -90,8 +92,8 @@ impl Flat for Frame {
         }
     }
 
-    fn payloads(&self) -> impl Iterator<Item = &Bytes> {
-        self.entries.iter().filter_map(|entry| entry.data.as_ref())
+    fn payloads(&mut self) -> impl Iterator<Item = &mut Self::Payload> {
+        self.entries.iter_mut().filter_map(|entry| entry.data.as_mut())
     }
 
     fn get(head: &mut &[u8], mut payload: impl FnMut(u64) -> Outcome<Bytes>) -> Outcome<Self> {
@@ -200,6 +202,25 @@ impl Frame {
             entries: entries.collect(),
             leader_commit: self.commit.map(Id::log_id),
         }
+    }
+
+    /// Returns the request with which a follower forwards commands. Only this request has no vote.
+    pub(super) fn of_writes(commands: Vec<Payload>) -> Self {
+        let entries = commands.into_iter().map(|it| Entry { data: Some(it.0), ..Entry::default() });
+        Self { entries: entries.collect(), ..Self::default() }
+    }
+
+    pub(super) const fn has_writes(&self) -> bool {
+        self.vote.is_none()
+    }
+
+    pub(super) fn writes(self) -> impl Iterator<Item = Payload> {
+        self.entries.into_iter().filter_map(|entry| entry.data.map(Payload))
+    }
+
+    pub(super) fn of_written(log_ids: impl Iterator<Item = LogIdOf<Types>>) -> Self {
+        let entries = log_ids.map(|it| Entry { id: Id::of(it), ..Entry::default() });
+        Self { entries: entries.collect(), ..Self::default() }
     }
 
     pub(super) fn of_result(result: AppendResult<Types>) -> Self {

@@ -1,7 +1,8 @@
-//! A node of openraft with its log in memory, and a state machine that only counts.
+//! A node of openraft with a state machine that only counts.
 
 mod frame;
 pub(super) mod json;
+mod log;
 mod others;
 
 use std::collections::BTreeMap;
@@ -19,13 +20,12 @@ use openraft::{
     StoredMembership,
 };
 use raftwire_embedded::{Commands, Network};
-use raftwire_openraft_010::{
-    Forwarder, GroupId, Host, MemoryLog, Packing, Payload, Serde, member_id,
-};
+use raftwire_openraft_010::{Forwarder, GroupId, Host, Packing, Payload, Serde, member_id};
 
 use crate::ledger::Ledger;
 use crate::node::{Outcome, value};
 use crate::openraft_node::{define_node, host_settings, kept_entries};
+use others::ToLeader;
 
 openraft::declare_raft_types!(pub(super) Types: D = Payload, R = ());
 
@@ -43,7 +43,7 @@ pub(super) async fn start(
     url: &str,
     ledger: Ledger,
 ) -> Outcome<Openraft> {
-    let (config, log) = (config(id, kept_entries(shape)), MemoryLog::new());
+    let (config, log) = (config(id, kept_entries(shape)), log::Log::default());
     let machine = Machine(Default::default(), ledger);
     if let Network::Raftwire | Network::Pipelined = network {
         let host = Host::start(host_settings(member_id(id), url)?, listener)?;
@@ -55,7 +55,7 @@ pub(super) async fn start(
     }
     let raft = Raft::new(id, config, others::Factory(network), log, machine).await?;
     others::serve(id, network, raft.clone(), listener)?;
-    Ok(Openraft::on_other(id, raft, shape))
+    Ok(Openraft::on_other(id, raft, shape, network))
 }
 
 fn failed(error: impl ToString) -> RPCError<Types> {

@@ -1,6 +1,6 @@
 //! The networks that openraft is compared on: tonic, JSON over HTTP, a plain and a bare socket, and calls within one process.
 //!
-//! They have what a cluster with one leader needs: appends and votes.
+//! They have what a cluster with one leader needs: appends, votes and forwarded writes.
 
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -23,11 +23,12 @@ use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use openraft::{BasicNode, RaftNetworkFactory};
 use raftwire_embedded::Network;
 use raftwire_embedded::tuned::tuned_endpoint;
+use tokio::sync::mpsc::UnboundedSender;
 use tonic::transport::Channel;
 
 use super::frame::Frame;
-use super::{Raft, Types, failed, json};
-use crate::node::Outcome;
+use super::{Command, Raft, Types, failed, json};
+use crate::node::{Outcome, outgoing};
 use crate::socket::Connector;
 use crate::{bare, grpc, plain};
 
@@ -54,8 +55,45 @@ async fn answer(raft: Raft, mut frames: BoxStream<'static, Frame>) -> BoxStream<
         let response = raft.vote(request.vote_request()).await.ok();
         return stream::iter(response.as_ref().map(Frame::of_ballot)).boxed();
     }
+    if first.as_ref().is_some_and(Frame::has_writes) {
+        let write = move |frame: Frame| {
+            let raft = raft.clone();
+            async move {
+                let results = raft
+                    .client_write_many(frame.writes().collect::<Vec<_>>(), Default::default())
+                    .await
+                    .ok()?;
+                let log_ids: Vec<_> = results.map(|it| Some(it.ok()?.ok()?.log_id)).collect().await;
+                log_ids
+                    .iter()
+                    .all(Option::is_some)
+                    .then(|| Frame::of_written(log_ids.into_iter().flatten()))
+            }
+        };
+        return stream::iter(first).chain(frames).filter_map(write).boxed();
+    }
     let results = raft.stream_append(stream::iter(first).chain(frames).map(Frame::append));
     results.filter_map(|result| ready(result.ok().map(Frame::of_result))).boxed()
+}
+
+/// A call on which a follower forwards one batch of commands at a time.
+pub(super) struct ToLeader(UnboundedSender<Frame>, BoxStream<'static, Frame>);
+
+impl ToLeader {
+    pub(super) async fn connect(network: Network, url: &str) -> Outcome<Self> {
+        let (sender, frames) = outgoing();
+        let answers = if network == Network::Tonic {
+            grpc::call(tuned_endpoint(url)?.connect_with_connector_lazy(Connector), frames).await
+        } else {
+            bare::call(url, plain::read, frames).await
+        };
+        Ok(Self(sender, answers?))
+    }
+
+    pub(super) async fn write(&mut self, commands: Vec<Command>) -> Outcome<()> {
+        self.0.send(Frame::of_writes(commands))?;
+        Ok(self.1.next().await.map(drop).ok_or("the leader has not answered")?)
+    }
 }
 
 pub(super) struct Factory(pub(super) Network);
@@ -81,7 +119,7 @@ impl RaftNetworkFactory<Types> for Factory {
             Network::Json => Some(Client::Json(json::Client::new(node.addr.clone()).into())),
             Network::BareSocket => Some(Client::BareSocket(node.addr.clone())),
             Network::PlainSocket => Some(Client::PlainSocket(node.addr.clone())),
-            Network::Raftwire | Network::Pipelined | Network::None => LOCAL
+            Network::Raftwire | Network::Pipelined | Network::Postcard | Network::None => LOCAL
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
                 .get(&target)

@@ -57,7 +57,7 @@ impl Etcd {
     ///
     /// etcd's decoder always copies out of a reader.
     pub(crate) fn can(load: &Load, operation: Operation) -> bool {
-        load.shape.is_some() && operation != Operation::Decode
+        load.shape.is_some() && matches!(operation, Operation::Encode | Operation::DecodeCopied)
     }
 
     pub(crate) fn measure(

@@ -2,6 +2,7 @@
 
 mod copies;
 mod etcd;
+mod rivals;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,14 +18,15 @@ use super::etcd::contenders;
 use super::pace::record;
 use super::progress::Progress;
 use super::report::row::{
-    ALLOCATED, ALLOCATIONS, COPIED, Measure, OURS, PASS_MAX, PASS_P50, PASS_P99, PLAIN, Part, Row,
-    THROUGHPUT, TIME, encode_for,
+    ALLOCATED, ALLOCATIONS, BUFFA, COPIED, Measure, OURS, PASS_MAX, PASS_P50, PASS_P99, PLAIN,
+    Part, QUICK_PROTOBUF, Row, THROUGHPUT, TIME, encode_for,
 };
 use super::report::{About, PartRun, Report};
 use super::shape::{CODEC_GRID, Shape};
 use super::trial::{Plan, Settings, run_trials};
 use copies::Direction;
 use etcd::Etcd;
+use rivals::{Buffa, Quick, Rival};
 
 const QUICK: (u32, Duration) = (3, Duration::from_millis(40));
 const FULL: (u32, Duration) = (7, Duration::from_millis(250));
@@ -60,6 +62,10 @@ pub(crate) struct Options {
     /// The operation for --count-only
     #[arg(long, value_enum, hide = true, default_value_t)]
     direction: Direction,
+
+    /// True for the command `bench codec`, and false in a run of all parts.
+    #[arg(skip = true)]
+    is_only_part: bool,
 }
 
 impl Options {
@@ -106,11 +112,16 @@ pub(super) fn measure(
     let programs = contenders(settings, "peer", &["serve"], about, &mut report.notes);
     let mut etcds = programs.iter().map(Etcd::start).collect::<Result<Vec<_>, _>>()?;
 
+    // A quick run of all parts has no time for the further rivals.
+    let has_rivals = (options.is_only_part || settings.full) && options.captures.is_empty();
+    let is_measured = |it: &Operation| has_rivals || *it != Operation::DecodeInPlace;
+
     let progress = Progress::new(loads.len());
     for load in &loads {
-        for operation in Operation::ALL {
+        for operation in Operation::ALL.into_iter().filter(is_measured) {
             progress.show(format!("{}: {}", load.input, operation.name()));
-            let rows = compete(load, operation, operation.name(), 1, &mut etcds, &plan)?;
+            let rows =
+                compete(load, operation, operation.name(), 1, has_rivals, &mut etcds, &plan)?;
             report.rows.extend(rows);
         }
         // The messages of a captured stream are not all in step.
@@ -118,7 +129,8 @@ pub(super) fn measure(
             let operation = encode_for(*members as u64);
             progress.show(format!("{}: {operation}", load.input));
             let plan = Plan { budget: plan.budget / CLUSTER_PART, ..plan };
-            let rows = compete(load, Operation::Encode, &operation, members - 1, &mut [], &plan)?;
+            let rows =
+                compete(load, Operation::Encode, &operation, members - 1, false, &mut [], &plan)?;
             report.rows.extend(rows);
         }
         progress.input_done();
@@ -140,7 +152,18 @@ pub(super) fn measure(
              or indexes, and has no limits.",
         ),
     ];
-    let contenders = rust.into_iter().chain(programs.into_iter().map(|it| it.about));
+    let rivals = [
+        About::new(
+            QUICK_PROTOBUF,
+            option_env!("RAFTWIRE_QUICK_PROTOBUF").unwrap_or("unknown"),
+            rivals::ABOUT,
+        ),
+        About::new(BUFFA, option_env!("RAFTWIRE_BUFFA").unwrap_or("unknown"), rivals::ABOUT),
+    ];
+    let contenders = rust
+        .into_iter()
+        .chain(rivals.into_iter().filter(|_| has_rivals))
+        .chain(programs.into_iter().map(|it| it.about));
     Ok(plan.part_run(Part::Codec, BTreeMap::new(), contenders.collect()))
 }
 
@@ -150,16 +173,22 @@ fn compete(
     operation: Operation,
     name: &str,
     followers: usize,
+    has_rivals: bool,
     etcds: &mut [Etcd],
     plan: &Plan,
 ) -> Result<Vec<Row>, BenchError> {
-    let (mut ours, mut plain) = (Ours::new(followers), Plain::new(followers));
-    let names = [ours.name(), plain.name()].map(str::to_owned);
+    let mut all: Vec<Box<dyn Codec>> =
+        vec![Box::new(Ours::new(followers)), Box::new(Plain::new(followers))];
+    if has_rivals {
+        all.push(Box::new(Rival::<Quick>::new(followers)));
+        all.push(Box::new(Rival::<Buffa>::new(followers)));
+    }
+    let names: Vec<String> = all.iter().map(|codec| codec.name().to_owned()).collect();
     let wrong = |at: usize, what: String| BenchError::wrong(&names[at], &load.input, what);
-    let mut codecs = [
-        Prepared::new(&mut ours, load).map_err(|what| wrong(0, what))?,
-        Prepared::new(&mut plain, load).map_err(|what| wrong(1, what))?,
-    ];
+    let mut codecs = Vec::new();
+    for (at, codec) in all.iter_mut().enumerate() {
+        codecs.push(Prepared::new(codec.as_mut(), load).map_err(|what| wrong(at, what))?);
+    }
     let etcds = if Etcd::can(load, operation) { etcds } else { &mut [] };
 
     let mut used = Vec::new();
@@ -221,10 +250,10 @@ mod tests {
         let load = Load::steady(Shape::new(2, 50), 1);
         let plan =
             Plan { repetitions: 2, budget: Duration::from_millis(1), syscall_counts: 0, seed: 1 };
-        let rows = compete(&load, Operation::Decode, "decode", 1, &mut [], &plan).unwrap();
+        let rows = compete(&load, Operation::Decode, "decode", 1, true, &mut [], &plan).unwrap();
         // The report finds its rows by these names.
-        assert!(rows.iter().map(|row| &row.contender).eq([OURS, PLAIN]));
-        assert_eq!(Operation::ALL.map(Operation::name), [ENCODE, DECODE, DECODE_COPIED]);
+        assert!(rows.iter().map(|row| &row.contender).eq([OURS, PLAIN, QUICK_PROTOBUF, BUFFA]));
+        assert_eq!(Operation::ALL.map(Operation::name)[..3], [ENCODE, DECODE, DECODE_COPIED]);
         for row in rows {
             assert_eq!(row.get(&TIME).unwrap().repetitions.len(), 2);
             assert!(row.value(&PASS_MAX) >= row.value(&PASS_P50) && row.value(&COPIED).is_some());

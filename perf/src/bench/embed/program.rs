@@ -2,10 +2,10 @@
 //!
 //! The other raft libraries take many minutes to compile, and only `bench embed` needs them.
 
-use std::env;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
+use std::{env, fs};
 
 use raftwire_embedded::{ANSWER_TIME_MAX, BUILD, Built};
 use serde_json::Value;
@@ -40,7 +40,7 @@ pub(super) fn find(notes: &mut Vec<String>) -> Result<(Contender, Built), String
     } else if let Some(current) = beside().filter(|(_, built)| built.build == BUILD) {
         current
     } else {
-        ask(build().map_err(|reason| {
+        ask(build(NAME, "embedded", &["--locked"]).map_err(|reason| {
             format!(
                 "no program from the sources of this command is beside it, and {reason}. In a \
                  checkout, run `cargo install --locked --path perf` and `cargo install --locked \
@@ -60,6 +60,24 @@ pub(super) fn find(notes: &mut Vec<String>) -> Result<(Contender, Built), String
     Ok((found, built))
 }
 
+/// Builds the program with raft-rs on prost, which has a workspace of its own.
+pub(super) fn with_prost() -> Result<(Contender, Built), String> {
+    let protoc = env::var_os("PROTOC").unwrap_or_else(|| "protoc".into());
+    Command::new(protoc).arg("--version").output().map_err(|error| {
+        format!("--prost needs protoc, which does not start: {error}. Install it, or set PROTOC")
+    })?;
+    // With this lock file, both programs have the same versions of tokio and tonic.
+    let lock = checkout().join("perf/embedded/prost/Cargo.lock");
+    fs::copy(checkout().join("Cargo.lock"), &lock).map_err(|error| {
+        format!("--prost needs a checkout, but cannot write {}: {error}", lock.display())
+    })?;
+    ask(build("raftwire-embedded-prost", "embedded/prost", &[])?)
+}
+
+fn checkout() -> &'static Path {
+    Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
+}
+
 /// Asks a program how it was built.
 fn ask(program: PathBuf) -> Result<(Contender, Built), String> {
     let about = About::new(OURS, env!("CARGO_PKG_VERSION"), ABOUT);
@@ -68,20 +86,23 @@ fn ask(program: PathBuf) -> Result<(Contender, Built), String> {
     Ok((contender, built))
 }
 
-/// Builds the program in the checkout of this command, with the same profile.
-fn build() -> Result<PathBuf, String> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("embedded");
+/// Builds a program in the checkout of this command, with the same profile.
+fn build(name: &str, folder: &str, flags: &[&str]) -> Result<PathBuf, String> {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
     if !folder.join("Cargo.toml").is_file() {
         return Err(format!("its sources are not in {}", folder.display()));
     }
     eprintln!(
-        "building {NAME} from {} (the first time takes about 10 CPU minutes)",
+        "building {name} from {} (the first time takes about 10 CPU minutes)",
         folder.display()
     );
     let output = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
-        .args(["build", "--locked", "--message-format=json-render-diagnostics", "--package", NAME])
+        .args(["build", "--message-format=json-render-diagnostics", "--package", name])
+        .args(flags)
+        .arg("--manifest-path")
+        .arg(folder.join("Cargo.toml"))
         .args(["--profile", option_env!("RAFTWIRE_PROFILE").unwrap_or("release")])
-        .current_dir(folder.join("../.."))
+        .current_dir(checkout())
         .stdin(Stdio::null())
         .stderr(Stdio::inherit())
         .output()

@@ -10,6 +10,8 @@ use crate::bench::distance::Distance;
 /// The contenders, as tables and reports call them.
 pub(crate) const OURS: &str = "raftwire";
 pub(crate) const PLAIN: &str = "plain prost";
+pub(crate) const QUICK_PROTOBUF: &str = "quick-protobuf";
+pub(crate) const BUFFA: &str = "buffa";
 /// The network that an application writes for itself.
 pub(crate) const PLAIN_SOCKET: &str = "plain socket";
 pub(crate) const TONIC: &str = "tonic";
@@ -35,6 +37,7 @@ pub(crate) const NO_GROUPS: &str = "raftwire, no groups";
 pub(crate) const COMPRESSING: &str = "raftwire, compressing";
 /// The adapter for openraft 0.9 with `with_pipelined_notices`.
 pub(crate) const PIPELINED: &str = "raftwire, pipelined";
+pub(crate) const POSTCARD: &str = "raftwire, postcard";
 /// raftwire while it records the phases of commits.
 pub(crate) const TRACED: &str = "raftwire, traced";
 

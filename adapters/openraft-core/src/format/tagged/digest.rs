@@ -35,7 +35,7 @@ pub(super) fn digest(value: &impl Serialize) -> Result<u64> {
 /// Returns whether two values are the same, as far as `Serialize` can tell.
 ///
 /// A type may write a `HashMap` as one string, which then differs between equal values.
-pub(super) fn is_same<T: Serialize>(one: &T, other: &T) -> Result<bool> {
+pub(in crate::format) fn is_same<T: Serialize>(one: &T, other: &T) -> Result<bool> {
     let loose = Digest { text: Text::Computed, ..Digest::default() };
     Ok(digest(one)? == digest(other)? || one.serialize(loose)? == other.serialize(loose)?)
 }

@@ -28,6 +28,8 @@ mod write;
 #[cfg(any(test, feature = "__fuzzing"))]
 use choice::check;
 pub(super) use choice::{check_to, decode, encode, encode_to, write_checked};
+#[cfg(feature = "postcard")]
+pub(super) use digest::is_same;
 use serde::de::value::Error;
 pub(super) use unknown::read_strictly;
 #[cfg(any(test, feature = "__fuzzing"))]

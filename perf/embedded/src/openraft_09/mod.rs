@@ -1,4 +1,6 @@
-//! A node of openraft 0.9 with typed commands, its log in memory, and a state machine that only counts.
+//! A node of openraft 0.9 with typed commands, and a state machine that only counts.
+
+mod log;
 
 use std::collections::BTreeMap;
 use std::io::Cursor;
@@ -22,7 +24,7 @@ use openraft_09::{
     StoredMembership, Vote,
 };
 use raftwire_embedded::{Commands, Network};
-use raftwire_openraft_09::{Forwarder, GroupId, Host, MemoryLog, Packing, Serde, member_of};
+use raftwire_openraft_09::{Forwarder, GroupId, Host, Packing, Postcard, Serde, member_of};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -72,13 +74,17 @@ pub(super) async fn start(
     url: &str,
     ledger: Ledger,
 ) -> Outcome<Openraft> {
-    let (config, log) = (config(id, kept_entries(shape)), MemoryLog::new());
+    let (config, log) = (config(id, kept_entries(shape)), log::Log::default());
     let machine = Machine(Default::default(), ledger);
-    if let Network::Raftwire | Network::Pipelined = network {
+    if let Network::Raftwire | Network::Pipelined | Network::Postcard = network {
         let host = Host::start(host_settings(member_of(&id), url)?, listener)?;
-        let usual = host.network_with(GroupId(0), Serde::STRICT);
-        let network =
-            if network == Network::Pipelined { usual.with_pipelined_notices() } else { usual };
+        let network = match network {
+            Network::Postcard => host.network_with(GroupId(0), Postcard),
+            Network::Pipelined => {
+                host.network_with(GroupId(0), Serde::STRICT).with_pipelined_notices()
+            }
+            _ => host.network_with(GroupId(0), Serde::STRICT),
+        };
         let raft = Raft::new(id, config, network.clone(), log, machine).await?;
         network.serve(&raft);
         let forwarder = network.forwarder(&raft, Serde);
@@ -92,7 +98,7 @@ pub(super) async fn start(
             tokio::spawn(serve(served.clone(), Typed::new(socket)));
         }
     });
-    Ok(Openraft::on_other(id, raft, shape))
+    Ok(Openraft::on_other(id, raft, shape, network))
 }
 
 /// Returns a function that makes the command for a key.
@@ -113,6 +119,7 @@ fn commands(load: Load, shape: Commands) -> Outcome<impl Fn(u64) -> Command + Cl
 enum Request {
     Append(AppendEntriesRequest<Types>),
     Vote(VoteRequest<u64>),
+    Writes(Vec<Command>),
 }
 
 async fn serve(raft: Raft, mut socket: Typed) -> Outcome<()> {
@@ -127,7 +134,26 @@ async fn serve(raft: Raft, mut socket: Typed) -> Outcome<()> {
                 let response = raft.vote(request).await?;
                 socket.send(&response).await?;
             }
+            Request::Writes(commands) => {
+                let written =
+                    try_join_all(commands.into_iter().map(|it| raft.client_write(it))).await?;
+                socket.send(&written.iter().map(|it| it.log_id).collect::<Vec<_>>()).await?;
+            }
         }
+    }
+}
+
+/// A connection on which a follower forwards one batch of commands at a time.
+struct ToLeader(Typed);
+
+impl ToLeader {
+    async fn connect(_: Network, url: &str) -> Outcome<Self> {
+        Ok(Self(Typed::new(socket::connect(&url.parse()?).await?)))
+    }
+
+    async fn write(&mut self, commands: Vec<Command>) -> Outcome<()> {
+        self.0.send(&Request::Writes(commands)).await?;
+        self.0.receive::<Vec<LogId<u64>>>().await.map(drop)
     }
 }
 

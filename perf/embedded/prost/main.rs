@@ -1,0 +1,61 @@
+//! The process of a node of `raftwire bench embed --prost`. It shares all other code with `raftwire-embedded`.
+
+#[path = "../src/bare.rs"]
+mod bare;
+#[path = "../src/grpc.rs"]
+mod grpc;
+#[path = "../src/ledger.rs"]
+mod ledger;
+#[path = "../src/node.rs"]
+mod node;
+#[path = "../src/plain.rs"]
+#[allow(dead_code, reason = "a part is only for openraft")]
+mod plain;
+#[path = "../src/production.rs"]
+mod production;
+mod raft_codec;
+#[path = "../src/raft_rs.rs"]
+mod raft_rs;
+#[path = "../src/requests.rs"]
+mod requests;
+#[path = "../src/socket.rs"]
+mod socket;
+
+use std::net::TcpListener;
+use std::sync::Arc;
+
+use raftwire_count::allocator;
+use raftwire_embedded::{BUILD, Built, Kind, Network};
+
+use ledger::Ledger;
+use node::{Node, Outcome};
+
+fn main() -> Outcome<()> {
+    raftwire_openraft_core::raise_glibc_thresholds();
+    requests::serve()
+}
+
+fn built() -> Built {
+    let networks = [
+        (Network::Tonic, "tonic 0.14", grpc::ABOUT),
+        (Network::PlainSocket, "tokio 1", plain::ABOUT),
+        (Network::BareSocket, "tokio 1", bare::ABOUT),
+    ];
+    Built {
+        build: BUILD.to_owned(),
+        allocator: allocator::name().to_owned(),
+        libraries: "raft 0.7 with prost 0.11".to_owned(),
+        networks: networks.map(|(it, version, about)| (it, version.into(), about.into())).into(),
+    }
+}
+
+async fn start(
+    id: u64,
+    kind: Kind,
+    port: TcpListener,
+    _url: String,
+    ledger: Ledger,
+) -> Outcome<Arc<dyn Node>> {
+    let Kind::RaftRs(network) = kind else { return Err("this program has only raft-rs".into()) };
+    Ok(Arc::new(raft_rs::start(id, network, port, ledger)?))
+}
