@@ -152,7 +152,7 @@ fn msgappv2_decode(
     receiver
 }
 
-// Nothing is left to drop after this.
+// Reading in place builds no message, so there is no separate count for dropping one.
 #[library_benchmark(setup = msgappv2_warm)]
 #[bench::entries_1_bytes_64(1, 64)]
 #[bench::entries_64_bytes_64(64, 64)]

@@ -129,7 +129,7 @@ pub(crate) fn set_read_threshold(socket: &BoxSocket, bytes: usize) {
 /// Lets the system hold `bytes` that the reader has not taken yet, up to half of the limit in `tcp_rmem`.
 ///
 /// Linux grows the buffer to fit the read threshold, and does not shrink it afterwards. `SO_RCVBUF` usually allows only
-/// 208 KiB, and would end the automatic growth. A socket that has that option keeps its size.
+/// 208 KiB, and would end the automatic growth. If `SO_RCVBUF` is set, this function changes nothing.
 pub(crate) fn grow_receive_buffer(socket: &BoxSocket, bytes: usize) {
     #[cfg(any(target_os = "linux", target_os = "android"))]
     if let Some(socket) = (**socket).carrier() {

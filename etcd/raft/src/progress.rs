@@ -138,7 +138,7 @@ impl Progress {
         true
     }
 
-    /// Returns whether no append since the last probe has begun after the entry `rejected`.
+    /// Returns whether the refused append is older than all appends in flight. `rejected` is the index before its entries.
     pub(crate) fn is_old_refusal(&self, rejected: u64) -> bool {
         self.state == ProgressState::Replicate
             && rejected != self.next - 1

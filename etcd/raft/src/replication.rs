@@ -107,7 +107,7 @@ impl Raft {
         self.probe_bytes_max = bytes;
     }
 
-    /// Ignores the refusal of an append that was sent before the last probe. etcd then sends all missing entries once more.
+    /// Ignores the refusal of an append that was sent before the last probe. etcd would resend all missing entries.
     ///
     /// After a stall, a follower may accept the appends of its old stream while it refuses later ones. Each refusal would
     /// put another copy of its backlog on the link.

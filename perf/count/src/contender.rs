@@ -62,7 +62,7 @@ pub trait Codec: Debug {
     /// Decodes and drops all messages that are complete.
     fn drain(&mut self, tally: &mut Tally) -> Result<(), String>;
 
-    /// Does the same with borrowed entries, if the codec has them.
+    /// Like `drain`, but borrows the entries if the codec supports that.
     fn drain_in_place(&mut self, tally: &mut Tally) -> Result<(), String> {
         self.drain(tally)
     }

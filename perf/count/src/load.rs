@@ -57,7 +57,7 @@ impl Tally {
         self.payload_bytes += data.len() as u64;
     }
 
-    /// Adds the message of the last borrowed entries.
+    /// Counts one message. Call this after `add_entry` for each of its entries.
     #[inline]
     pub fn end_message(&mut self, index: u64, commit: u64) {
         black_box((index, commit));

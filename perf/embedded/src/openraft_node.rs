@@ -46,7 +46,7 @@ macro_rules! define_node {
             raft: Raft,
             shape: Commands,
             network: Network,
-            /// Only the other contenders have one, and only if they pack or forward.
+            /// Only rival networks have a batcher, and only if they pack or forward commands.
             batcher: std::sync::OnceLock<Batcher<Command>>,
             /// Only the contender `raftwire` has them.
             ours: Option<(Transport<Message>, Forwarder<Types>)>,

@@ -23,7 +23,7 @@ pub(super) fn message_type(number: i32) -> Option<MessageType> {
     MessageType::from_i32(number)
 }
 
-/// Passes a message of another network to raft, in the same way as one of raftwire.
+/// Passes a message from a rival network to raft. It uses the adapter's code, so that only the networks differ.
 pub(super) fn step(node: &mut RawNode<MemStorage>, message: Message) -> raft::Result<()> {
     Input::Message(message).apply(node)
 }

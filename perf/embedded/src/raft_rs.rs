@@ -38,7 +38,7 @@ static LOCAL: Mutex<BTreeMap<u64, UnboundedSender<Work>>> = Mutex::new(BTreeMap:
 #[allow(clippy::large_enum_variant, reason = "a box would cost an allocation for each message")]
 enum Work {
     Input(Input),
-    /// A message of another network than raftwire.
+    /// A message from a rival network.
     Message(Message),
     /// The ways to the other nodes, unless the network is raftwire.
     Connect(Vec<Way>),

@@ -243,7 +243,7 @@ impl Encoder {
         queue.commit(PREFIX_BYTES);
         let start = queue.len();
         let form = EntryForm::of(self.config.dialect, head.message_type);
-        // A few entries do not pay for a new template.
+        // For fewer than four entries, building a template costs more than it saves.
         let mut template = if count < 4 { None } else { self.template_after(head.index, form) };
         for (position, entry) in entries.iter().enumerate() {
             let extras = M::entry_extras(entry);

@@ -327,7 +327,7 @@ impl<'a> Writer<'a> {
             let (is_odd, mut own, mut kind) = (odd == Some(position), at, 0);
             // The entries in the middle of a long list consume no bytes of the recipe.
             if count > 1 << 15 && !is_odd {
-                // A huge list is rare. It stays on the fast path, and only its last entry leaves that.
+                // Huge lists are rare. So make all entries but the last match the decoder's fast path.
                 (data, kind) = (Some(vec![1; 8]), u64::from(position + 1 == count));
             } else if position < 4 || position + 1 == count || is_odd {
                 data = self.payload();
@@ -352,7 +352,7 @@ impl<'a> Writer<'a> {
             });
             fields.extend(data.clone().map(|data| Field::bytes(4, data)));
             let mut entry = self.encode(fields, is_odd && self.flaw == Flaw::Entry);
-            // A huge payload is rare, so it seldom meets a flaw by chance.
+            // Entries above 1 MiB are rare, so give half of them a wrong length.
             let is_huge = entry.len() > 1 << 20;
             if is_odd && self.flaw == Flaw::End || is_huge && self.choices.one_in(2) {
                 entry.resize(entry.len() - 1 + self.choices.pick(&[0, 0, 2]), self.choices.byte());

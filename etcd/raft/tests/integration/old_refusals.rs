@@ -27,7 +27,7 @@ fn resent_entries(ignores_old_refusals: bool) -> usize {
         group.members[2].step(appends[at].clone()).unwrap();
         resent.extend(hold_back(&mut group));
     }
-    // These messages are lost too. The follower refuses the next append, and that refusal must count.
+    // The resent appends never arrive. So the follower refuses the next append, and the leader must react to that.
     group.members[0].propose([Entry::default()]).unwrap();
     group.run(|_| true);
     assert_eq!(group.members[2].log().last(), group.members[0].log().last());

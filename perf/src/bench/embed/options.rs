@@ -77,7 +77,7 @@ impl Options {
             _ => return false,
         };
         let is_useful = match network {
-            // One carries only text, and the other drops the payloads. Neither has a request for forwarded writes.
+            // JSON carries only text, and the bare socket drops payloads. So neither can carry packed or forwarded commands.
             Json | BareSocket => !self.pack && !self.at_follower,
             Pipelined => !self.distance().is_loopback(),
             Network::None => self.distance().is_loopback() && !self.at_follower,

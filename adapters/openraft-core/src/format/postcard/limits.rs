@@ -10,7 +10,7 @@ use std::fmt;
 
 const DEPTH_MAX: u8 = 128;
 
-/// Wraps each part of serde's reading. The other fields say how many more levels and items may follow.
+/// Wraps a serde deserializer, visitor or accessor, together with the remaining depth and the remaining number of items.
 pub(super) struct Limited<'a, T>(T, u8, &'a Cell<usize>);
 
 impl<'a, T> Limited<'a, T> {
@@ -45,7 +45,7 @@ macro_rules! nested {
 impl<'de, D: Deserializer<'de>> Deserializer<'de> for Limited<'_, D> {
     type Error = D::Error;
 
-    // postcard refuses the first three.
+    // postcard does not support the first three methods, so they cannot recurse.
     flat! {
         deserialize_any deserialize_identifier deserialize_ignored_any
         deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_i128

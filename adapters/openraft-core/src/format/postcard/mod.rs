@@ -8,7 +8,7 @@ use limits::Limited;
 use serde::{Serialize, de::DeserializeOwned};
 use std::cell::Cell;
 
-/// How many fields and items a value may have for each of its bytes, and how many more.
+/// A value may have `ITEMS_PER_BYTE` fields and items for each encoded byte, plus `FREE_ITEMS`.
 const ITEMS_PER_BYTE: usize = 16;
 const FREE_ITEMS: usize = 64 << 10;
 
@@ -52,7 +52,7 @@ fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, BoxError> {
     }
 }
 
-/// postcard's own texts do not say what to look for.
+/// Replaces postcard's vague error messages with the likely causes.
 #[cold]
 fn explain(error: postcard::Error) -> BoxError {
     match error {

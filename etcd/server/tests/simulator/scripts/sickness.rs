@@ -90,7 +90,7 @@ fn a_leader_hears_its_followers_between_two_slow_syncs() {
         with_cluster(Plan::quiet(3), async |cluster| {
             let (leader, _) = roles(cluster);
             delay_syncs(&[leader], ms(300));
-            // A new write arrives during each sync, so raft's thread is never idle. They end before the leader hands over.
+            // A new write arrives during each sync, so raft's thread is never idle. The writes end before the leader hands over.
             let timed_write = async |number: u64| {
                 sleep(ms(100 * number)).await;
                 let begin = now();

@@ -1,6 +1,6 @@
 //! An entry in buffa, with the calls that its generator writes for a view.
 //!
-//! The generated traits also compute the size before they write, and track limits while they read. This code saves both.
+//! The generated traits also compute the size before they write, and track limits while they read. This code skips that work.
 
 use buffa::encoding::{Tag, WireType, check_wire_type, skip_field};
 use buffa::{DecodeError, types};
