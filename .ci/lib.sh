@@ -45,9 +45,15 @@ fail() {
     exit 1
 }
 
+# unchecked TEXT: names what the step could not check, and why. The step goes on, and the run's summary repeats the text.
+unchecked() {
+    printf 'NOT CHECKED: %s\n' "$*"
+    printf '%s\n' "$*" >>"${UNCHECKED_FILE:-/dev/null}"
+}
+
 # missing TOOL: ends the step, because the tool cannot be installed.
 missing() {
-    printf 'missing: %s\n' "$*"
+    unchecked "the rest of the step, which needs $*"
     exit 77
 }
 
