@@ -98,6 +98,8 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Follower<C, S> {
             requests.close();
             requests.poll_recv(cx)
         });
+        // Separate calls of `append_entries` could change their order while raft's queue is full.
+        // The leader would take that for a lost log.
         let mut results = pin!(raft.stream_append(requests).fuse());
         let (mut next, mut is_following) = (results.next().await, false);
         while let Some(Ok(Ok(mut acked))) = next {

@@ -185,6 +185,7 @@ macro_rules! __declare_raft {
                         $crate::Input::Message(it) if it.to() != node.raft.id => {
                             return __raft::Result::Err(__raft::Error::StepPeerNotFound);
                         }
+                        // A fork may have changed `step`. So appends use it too, although it frees their list.
                         $crate::Input::Message(it) => node.step(it.into_message())?,
                         $crate::Input::Unreachable(replica) => node.report_unreachable(replica),
                         $crate::Input::Snapshot(replica, status) => node.report_snapshot(replica, status),

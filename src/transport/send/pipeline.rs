@@ -10,7 +10,7 @@
 //!
 //! etcd sends each request on one of four connections, so messages may overtake each other. Here each lane has a
 //! connection, and sends a request once the last one is answered. So a lane keeps its order. Each batch of its queue
-//! is one request.
+//! is one request. etcd stalls for up to 5 s if a connection carries several requests at once.
 //!
 //! `peer.rs` decides which messages come here. `snapshot` sends the snapshots.
 //!
