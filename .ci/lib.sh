@@ -57,8 +57,12 @@ missing() {
     exit 77
 }
 
-# as_root COMMAND...: uses sudo if that needs no password.
+# Whether the steps may change the system. The name lacks RAFTWIRE_, because no result is recorded with such a variable.
+may_install() { [ "${INSTALL_PACKAGES:-${CI:-}}" = true ]; }
+
+# as_root COMMAND...: uses sudo if that needs no password. Fails without consent.
 as_root() {
+    may_install || return
     if [ "$(id -u)" -eq 0 ]; then
         "$@"
     elif command -v sudo >/dev/null && sudo -n true 2>/dev/null; then
@@ -83,6 +87,7 @@ need_command() {
 
 # need_package PACKAGE: installs Debian's PACKAGE. Steps that run at the same time take turns.
 need_package() (
+    may_install || missing "Debian's package $1. Install it, or set INSTALL_PACKAGES=true to let the step do that"
     exec 9>"$scratch/apt-lock"
     flock 9
     apt_update && run as_root apt-get install -y -qq --no-install-recommends "$1" >/dev/null ||
@@ -147,8 +152,9 @@ build_peers() {
 unpack_package() (
     exec 9>"$scratch/apt-lock"
     flock 9
-    apt_update && cd "$2" && run apt-get download -qq "$1" && dpkg -x "$1"_*.deb . ||
-        missing "Debian's package $1"
+    # A download changes nothing in the system. Without consent, it uses the package lists as they are.
+    { ! may_install || apt_update; } && cd "$2" && run apt-get download -qq "$1" && dpkg -x "$1"_*.deb . ||
+        missing "a download of Debian's package $1. If the package lists are old, run apt-get update"
 )
 
 # isolated [OPTION...] COMMAND...: runs a command through `unshare`, with a network of its own. Its processes end with it.
