@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Measures the published reports with one build, and writes them to perf/reports/DATE*.json.
+# Measures the published reports with one build and --full. Each replaces its older perf/reports/DATE*.json.
 #
 #     measure.sh RAFTWIRE LAST_RELEASE [NAME...]
 #
@@ -42,7 +42,8 @@ for name; do
     file=perf/reports/$today-$name.json
     [ "$name" != main ] || file=perf/reports/$today.json arguments+=(--last-release "$release")
     echo "measuring $file"
-    report=$("$raftwire" bench "${arguments[@]}" --json)
+    report=$("$raftwire" bench "${arguments[@]}" --full --json)
+    rm -f perf/reports/????-??-??"${file#"perf/reports/$today"}"
     # The paths in a published report are relative to the checkout.
     printf '%s\n' "${report//"$PWD/"}" >"$file"
 done
