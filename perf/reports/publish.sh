@@ -1,28 +1,28 @@
 #!/usr/bin/env bash
-# Writes the figures of a report into README.md and docs/results.md: publish.sh perf/reports/NAME.json [MORE.json...]
-# Without arguments, it writes the tables again from the reports that docs/results.md names.
+# Writes the figures of all reports in this folder into README.md, docs/results.md, docs/speed.svg and tables.md.
 # RAFTWIRE may name a built command `raftwire` of this checkout.
 set -euo pipefail
+[ $# -eq 0 ] || { echo "usage: publish.sh (it reads all reports in its folder)" >&2 && exit 2; }
 cd "$(dirname "$0")/../.."
-if [ $# -eq 0 ]; then
-    named=$(sed -nE 's|^- \[[^]]*\]\(\.\./(perf/reports/[^)]*json)\):.*|\1|p' docs/results.md)
-    grep -vE -e '-(embed|distance|failover)' <<<"$named" | xargs -r perf/reports/publish.sh
-    for mark in embed distance failover; do sed -n "/-$mark/p" <<<"$named" | xargs -r perf/reports/publish.sh; done
-    exit
-fi
-figures=$(mktemp)
-trap 'rm "$figures"' EXIT
+reports=(perf/reports/*.json) replace=(perf/reports/*-replace.txt)
+[[ ${#replace[@]} -eq 1 && -f ${replace[0]} ]] || { echo "publish.sh: perf/reports needs exactly one DATE-replace.txt" >&2 && exit 1; }
+new=$(mktemp -d)
+trap 'rm -r "$new"' EXIT
+
 read -r -a raftwire <<<"${RAFTWIRE:-cargo run --quiet -p raftwire-perf --bin raftwire --}"
 # Only the command knows what a loss is. It writes each report again, with the same measurements and today's losses.
-for report; do
-    "${raftwire[@]}" bench --from "$report" --json >"$figures"
-    cat "$figures" >"$report"
+for report in "${reports[@]}"; do
+    "${raftwire[@]}" bench --from "$report" --json >"$new/report"
+    cp "$new/report" "$report"
 done
-mark=figures
-[[ ! ${1##*/} =~ -(embed|distance|failover) ]] || mark=${BASH_REMATCH[1]}
-files=$(grep -lxF "<!-- $mark -->" README.md docs/results.md) || { echo "publish.sh: no document has <!-- $mark -->" >&2 && exit 1; }
-for file in $files; do
-    jq -r --arg mark "$mark" --arg file "$file" -f perf/reports/tables.jq "$@" >"$figures"
-    # Replaces what is between the marks.
-    sed -i -e "/<!-- $mark -->/r $figures" -e "/<!-- $mark -->/,/<!-- \/$mark -->/{//!d}" "$file"
+
+# render PROGRAM OPTION...: runs a jq program of this folder on all reports.
+render() { jq -n -r -L perf/reports "${@:2}" -f "perf/reports/$1" "${reports[@]}"; }
+render pages.jq -j --rawfile page README.md >"$new/README.md"
+render pages.jq -j --rawfile page docs/results.md >"$new/results.md"
+render speed.jq >"$new/speed.svg"
+render tables.jq --arg replace "${replace[0]##*/}" >"$new/tables.md"
+# No document changes unless all of them could be rendered.
+for file in README.md docs/results.md docs/speed.svg perf/reports/tables.md; do
+    cp "$new/${file##*/}" "$file"
 done
