@@ -74,7 +74,7 @@ print_owed() {
         [ "$total" -gt 0 ] || printf '\nstill owed:\n'
         at=$(passed_at "$step") seconds=$(expected_seconds "$step")
         if [ "$at" -eq 0 ]; then at=never; else at=$(date -d "@$at" '+%F %R'); fi
-        printf '%-14s about %2d min, last passed: %s\n' "$step" $((seconds / 60 + 1)) "$at"
+        printf '%-16s about %2d min, last passed: %s\n' "$step" $((seconds / 60 + 1)) "$at"
         total=$((total + seconds / 60 + 1))
     done
     if [ "$total" -eq 0 ]; then
