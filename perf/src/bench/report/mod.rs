@@ -4,7 +4,6 @@
 //! nothing else.
 
 mod answer;
-mod baseline;
 mod compare;
 mod goal;
 mod headline;
@@ -99,11 +98,10 @@ impl About {
 pub(crate) const USED_BY_OTHERS_MAX: f64 = 0.1;
 
 impl Report {
-    /// Derives the verdicts, the losses and the last notes, once all rows are there.
+    /// Derives the verdicts and the losses, once all rows are there.
     pub(crate) fn conclude(&mut self) {
         self.verdicts = verdict::verdicts(&self.rows);
         self.find_losses();
-        self.notes.extend(baseline::notes(&self.rows));
     }
 
     fn find_losses(&mut self) {

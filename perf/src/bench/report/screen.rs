@@ -4,7 +4,7 @@ use super::answer::{Answer, CONTENDERS, LIMIT_NOTE, answers};
 use super::headline::{doubt, goals, title};
 use super::row::{ETCD, Row};
 use super::table::{Detail, figure, tables, wrapped};
-use super::{Comparison, Report, baseline, loss};
+use super::{Comparison, Report, loss};
 
 const LABEL_COLUMNS: usize = 45;
 const FIGURE_COLUMNS: usize = 11;
@@ -79,11 +79,8 @@ impl Report {
     }
 
     fn closing(&self, view: View) -> String {
-        // Deviations from etcd's earlier figures are many on any other machine.
-        let deviations =
-            if view == View::Everything { Vec::new() } else { baseline::notes(&self.rows) };
-        let notes = self.notes.iter().filter(|note| !deviations.contains(note));
-        let mut lines: Vec<String> = notes.map(|note| format!("Note: {note}")).collect();
+        let mut lines: Vec<String> =
+            self.notes.iter().map(|note| format!("Note: {note}")).collect();
         if view != View::Tables && self.rows.iter().any(Row::is_limit) {
             lines.push(LIMIT_NOTE.to_owned());
         }
