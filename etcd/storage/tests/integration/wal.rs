@@ -99,12 +99,9 @@ fn a_reader_of_a_removed_segment_gets_all_of_it() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn works_on_tmpfs() {
     let memory = Path::new("/dev/shm");
-    if !memory.is_dir() {
-        eprintln!("skipped: there is no /dev/shm");
-        return;
-    }
     let temp = tempfile::tempdir_in(memory).unwrap();
     let dir = temp.path().join("wal");
     let disk = Arc::new(OsDisk::new());
@@ -364,12 +361,9 @@ fn writes_files_with_and_without_the_cache() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn reports_a_full_disk() {
     let full = Path::new("/dev/full");
-    if !full.exists() {
-        eprintln!("skipped: there is no /dev/full");
-        return;
-    }
     let error = OsDisk::new().open(full).unwrap().write_durably_at(b"bytes", 0).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::StorageFull);
     assert!(error.to_string().starts_with("writing durably to /dev/full: No space"), "{error}");
