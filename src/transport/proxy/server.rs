@@ -3,6 +3,8 @@
 //! `tunnel.rs` connects through it.
 
 use crate::transport::PeerUrl;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use percent_encoding::percent_decode_str;
 use std::fmt;
 
 /// A proxy. Neither `Display` nor `Debug` shows its user or its password.
@@ -62,7 +64,7 @@ impl Server {
 
     /// Returns the value of the header `Proxy-Authorization`.
     pub(super) fn authorization(&self) -> Option<String> {
-        Some(format!("Basic {}", base64(&self.login.as_ref()?.join(&b':'))))
+        Some(format!("Basic {}", BASE64_STANDARD.encode(self.login.as_ref()?.join(&b':'))))
     }
 }
 
@@ -79,29 +81,11 @@ impl fmt::Debug for Server {
     }
 }
 
-/// Replaces each `%XX` with its byte.
+/// Replaces each `%XX` with its byte. Refuses any other `%`, as Go does.
 fn unescape(text: &str) -> Option<Vec<u8>> {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        let (digits, rest) = part.split_at_checked(2).filter(|_| !part.starts_with('+'))?;
-        bytes.push(u8::from_str_radix(digits, 16).ok()?);
-        bytes.extend_from_slice(rest.as_bytes());
-    }
-    Some(bytes)
-}
-
-/// This is the library's only use of the encoding, which is not worth a dependency for all embedders.
-fn base64(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::new();
-    for group in bytes.chunks(3) {
-        let bits = (0..3).fold(0, |bits, at| bits << 8 | usize::from(*group.get(at).unwrap_or(&0)));
-        #[allow(clippy::indexing_slicing, reason = "six bits select one of 64 digits")]
-        let digit = |at: usize| char::from(DIGITS[bits >> (18 - 6 * at) & 63]);
-        text.extend((0..4).map(|at| if at <= group.len() { digit(at) } else { '=' }));
-    }
-    text
+    let bytes: Vec<u8> = percent_decode_str(text).collect();
+    // The crate copies an invalid escape, while a valid one shrinks by two bytes.
+    (bytes.len() + 2 * text.matches('%').count() == text.len()).then_some(bytes)
 }
 
 #[cfg(test)]
@@ -109,12 +93,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn encodes_base64_as_pem_does() {
-        let mut random = fastrand::Rng::with_seed(1);
-        for len in 1..=48 {
-            let bytes: Vec<_> = (0..len).map(|_| random.u8(..)).collect();
-            let pem = pem::encode(&pem::Pem::new("A", &*bytes));
-            assert_eq!(Some(&*base64(&bytes)), pem.lines().nth(1));
+    fn a_percent_sign_needs_two_hex_digits() {
+        assert_eq!(unescape("a+%40%fF%2541").unwrap(), b"a+@\xff%41");
+        for text in ["%", "%4", "%4g", "%+4", "%%41", "%41%", "%ä"] {
+            assert_eq!(unescape(text), None, "{text}");
         }
     }
 }
