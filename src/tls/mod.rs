@@ -44,6 +44,7 @@ mod alpn;
 mod certificate;
 mod chain;
 mod config;
+mod dns;
 mod error;
 mod files;
 #[cfg(feature = "__fuzzing")]
@@ -62,6 +63,8 @@ mod x509;
 pub(crate) use alpn::{is_hello_of_peer, lacks_protocol};
 pub use certificate::{Certificate, common_name};
 pub use config::{AllowedNames, KeyPairFiles, TlsConfig, TlsVersion};
+#[doc(hidden)]
+pub use dns::DnsQuery;
 pub use error::TlsError;
 pub use handshake::Tls;
 pub use tokio_rustls::TlsStream;

@@ -2,24 +2,16 @@
 //!
 //! A line of the hosts file may have several names. In Kubernetes, DNS has a name for each service that selects a pod.
 
-use super::files;
+use super::{DnsQuery, files};
+use simple_dns::TYPE;
 use simple_dns::rdata::RData;
-use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE};
-use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpStream, UdpSocket};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_rustls::rustls::crypto::SecureRandom;
 
 const PORT: u16 = 53;
-/// The question follows a header of this length.
-const HEADER_BYTES: usize = 12;
-/// Flags in the third byte of the header. A truncated answer did not fit into a datagram.
-const RESPONSE: u8 = 0x80;
-const TRUNCATED: u8 = 0x02;
 /// Go and the system ignore further name servers.
 const SERVERS_MAX: usize = 3;
 /// How long a name server gets at most. All of them then fit into the time of a handshake.
@@ -99,26 +91,18 @@ fn listed_names(hosts: &str, address: IpAddr) -> Vec<String> {
 /// Returns the PTR records of the first name server that answers.
 async fn ask_all(address: IpAddr, random: &dyn SecureRandom) -> Option<Vec<String>> {
     let (system, _) = resolv_conf::Config::parse_with_errors(&read("/etc/resolv.conf").await);
-    // An id that nobody can guess makes it hard to forge an answer.
-    let (mut id, name) = ([0; 2], reverse_name(address));
+    let mut id = [0; 2];
     random.fill(&mut id).ok()?;
-    let mut query = Packet::new_query(u16::from_be_bytes(id));
-    query.set_flags(PacketFlag::RECURSION_DESIRED);
-    let name = Name::new(&name).ok()?;
-    query.questions.push(Question::new(name, TYPE::PTR.into(), CLASS::IN.into(), false));
-    let query = query.build_bytes_vec().ok()?;
+    let query = DnsQuery::new(id, &reverse_name(address), TYPE::PTR).ok()?;
     let time_max = Duration::from_secs(system.timeout.clamp(1, ANSWER_SECONDS_MAX).into());
     for server in system.get_nameservers_or_local().into_iter().take(SERVERS_MAX) {
         let server = SocketAddr::new(server.into(), PORT);
-        if let Ok(Ok(answer)) = timeout(time_max, ask(server, &query, system.use_vc)).await
-            && let Ok(answer) = Packet::parse(&answer)
-            && matches!(answer.rcode(), RCODE::NoError | RCODE::NameError)
-        {
-            let names = answer.answers.iter().filter_map(|record| match &record.rdata {
-                RData::PTR(name) => Some(name.0.to_string()),
-                _ => None,
-            });
-            return Some(names.collect());
+        let names = query.ask(server, system.use_vc, |record| match record {
+            RData::PTR(name) => Some(name.0.to_string()),
+            _ => None,
+        });
+        if let Ok(Ok(names)) = timeout(time_max, names).await {
+            return Some(names);
         }
     }
     None
@@ -135,42 +119,6 @@ fn reverse_name(address: IpAddr) -> String {
             digits.chars().rev().flat_map(|digit| [digit, '.']).chain("ip6.arpa".chars()).collect()
         }
     }
-}
-
-/// Returns the answer to a query. It uses TCP if the answer is too long for a datagram.
-async fn ask(server: SocketAddr, query: &[u8], only_tcp: bool) -> io::Result<Vec<u8>> {
-    if !only_tcp {
-        let any: IpAddr = if server.is_ipv4() {
-            Ipv4Addr::UNSPECIFIED.into()
-        } else {
-            Ipv6Addr::UNSPECIFIED.into()
-        };
-        let socket = UdpSocket::bind((any, 0)).await?;
-        socket.connect(server).await?;
-        socket.send(query).await?;
-        let mut answer = Vec::with_capacity(u16::MAX.into());
-        while !is_answer(&answer, query) {
-            answer.clear();
-            socket.recv_buf(&mut answer).await?;
-        }
-        if answer.get(2).is_some_and(|flags| flags & TRUNCATED == 0) {
-            return Ok(answer);
-        }
-    }
-    let mut socket = TcpStream::connect(server).await?;
-    let length = u16::try_from(query.len()).map_err(io::Error::other)?;
-    socket.write_all(&[&length.to_be_bytes(), query].concat()).await?;
-    let mut answer = vec![0; socket.read_u16().await?.into()];
-    socket.read_exact(&mut answer).await?;
-    if is_answer(&answer, query) { Ok(answer) } else { Err(io::ErrorKind::InvalidData.into()) }
-}
-
-/// Returns whether a message is a response with the id and the question of the query.
-fn is_answer(message: &[u8], query: &[u8]) -> bool {
-    let questions = message.get(HEADER_BYTES..query.len()).zip(query.get(HEADER_BYTES..));
-    message.get(..2) == query.get(..2)
-        && message.get(2).is_some_and(|flags| flags & RESPONSE != 0)
-        && questions.is_some_and(|(repeated, asked)| repeated.eq_ignore_ascii_case(asked))
 }
 
 #[cfg(test)]
@@ -196,18 +144,5 @@ mod tests {
         ] {
             assert_eq!(hosts_file_order(text), order, "{text}");
         }
-    }
-
-    #[test]
-    fn an_answer_repeats_the_id_and_the_question() {
-        let message = |id: u8, flags: u8, rest: &str| {
-            [&[0, id, flags][..], &[0; 9][..], rest.as_bytes()].concat()
-        };
-        let query = message(7, 0, "question");
-        assert!(is_answer(&message(7, RESPONSE, "QUESTION and records"), &query));
-        assert!(!is_answer(&message(8, RESPONSE, "question"), &query));
-        assert!(!is_answer(&message(7, RESPONSE, "another question"), &query));
-        assert!(!is_answer(&query, &query));
-        assert!(!is_answer(&[], &query));
     }
 }

@@ -1,19 +1,16 @@
 //! Asks name servers for SRV records. The resolver of the system returns only addresses.
 
+use raftwire::tls::DnsQuery;
+use simple_dns::TYPE;
 use simple_dns::rdata::RData;
-use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE};
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 
 /// The variable with name servers that replace `/etc/resolv.conf`.
 const SERVERS: &str = "RAFTWIRE_DNS_SERVERS";
 const PORT: u16 = 53;
-/// The bit in the third byte of an answer which says that it has not fit into a datagram.
-const TRUNCATED: u8 = 0x02;
 
 #[derive(Debug)]
 pub(super) struct Resolver {
@@ -74,17 +71,17 @@ impl Resolver {
     }
 
     async fn ask_all(&self, name: &str) -> io::Result<Vec<(String, u16)>> {
-        // An id that nobody can guess makes it hard to forge an answer.
-        let [high, low, ..] = getrandom::u32().map_err(io::Error::other)?.to_be_bytes();
-        let mut query = Packet::new_query(u16::from_be_bytes([high, low]));
-        query.set_flags(PacketFlag::RECURSION_DESIRED);
-        let name = Name::new(name).map_err(io::Error::other)?;
-        query.questions.push(Question::new(name, TYPE::SRV.into(), CLASS::IN.into(), false));
-        let query = query.build_bytes_vec().map_err(io::Error::other)?;
+        let mut id = [0; 2];
+        getrandom::fill(&mut id).map_err(io::Error::other)?;
+        let query = DnsQuery::new(id, name, TYPE::SRV)?;
         let time_max = Duration::from_secs(self.system.timeout.clamp(1, 30).into());
         let mut last = io::Error::other("there is no name server");
         for server in (0..self.system.attempts.clamp(1, 5)).flat_map(|_| &self.servers) {
-            let answer = timeout(time_max, self.ask(*server, &query)).await;
+            let records = query.ask(*server, self.system.use_vc, |record| match record {
+                RData::SRV(srv) => Some((srv.target.to_string(), srv.port)),
+                _ => None,
+            });
+            let answer = timeout(time_max, records).await;
             match answer.unwrap_or_else(|_| Err(ErrorKind::TimedOut.into())) {
                 Ok(records) => return Ok(records),
                 Err(error) => last = io::Error::other(format!("name server {server}: {error}")),
@@ -92,50 +89,6 @@ impl Resolver {
         }
         Err(last)
     }
-
-    async fn ask(&self, server: SocketAddr, query: &[u8]) -> io::Result<Vec<(String, u16)>> {
-        let short = if self.system.use_vc { None } else { over_udp(server, query).await? };
-        let answer = match short {
-            Some(answer) => answer,
-            None => over_tcp(server, query).await?,
-        };
-        let answer = Packet::parse(&answer).map_err(io::Error::other)?;
-        if !matches!(answer.rcode(), RCODE::NoError | RCODE::NameError) {
-            return Err(io::Error::other(format!("it answers {:?}", answer.rcode())));
-        }
-        let records = answer.answers.iter().filter_map(|record| match &record.rdata {
-            RData::SRV(srv) => Some((srv.target.to_string(), srv.port)),
-            _ => None,
-        });
-        Ok(records.collect())
-    }
-}
-
-/// Returns the answer, unless it is too long for a datagram.
-async fn over_udp(server: SocketAddr, query: &[u8]) -> io::Result<Option<Vec<u8>>> {
-    let any: IpAddr =
-        if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind((any, 0)).await?;
-    socket.connect(server).await?;
-    socket.send(query).await?;
-    let mut buffer = vec![0; u16::MAX.into()];
-    loop {
-        let length = socket.recv(&mut buffer).await?;
-        if let answer @ [high, low, flags, ..] = &buffer[..length]
-            && query.starts_with(&[*high, *low])
-        {
-            return Ok((flags & TRUNCATED == 0).then(|| answer.to_vec()));
-        }
-    }
-}
-
-async fn over_tcp(server: SocketAddr, query: &[u8]) -> io::Result<Vec<u8>> {
-    let mut socket = TcpStream::connect(server).await?;
-    let length = u16::try_from(query.len()).map_err(io::Error::other)?;
-    socket.write_all(&[&length.to_be_bytes(), query].concat()).await?;
-    let mut answer = vec![0; socket.read_u16().await?.into()];
-    socket.read_exact(&mut answer).await?;
-    Ok(answer)
 }
 
 #[cfg(test)]
