@@ -3,7 +3,7 @@
 //! A block is a `BytesMut`. Received bytes are split off and returned as `Bytes`. The rest of the
 //! `BytesMut`, even if it is empty, keeps the allocation. Its reference count is 1 again when the
 //! last slice was dropped, on whatever thread. So the pool finds free blocks by checking them, and
-//! dropping a payload runs no code of the pool.
+//! dropping a payload runs no code of the pool. A reference count of our own would need `unsafe`.
 //!
 //! `receive.rs` decides when a stream needs another block. `vec_pool.rs` reuses lists of entries.
 

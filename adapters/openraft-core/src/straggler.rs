@@ -12,6 +12,8 @@ use std::task::{Context, Poll};
 use tokio::time::Instant;
 
 /// Deferral needs a log that keeps at least this many entries after a snapshot. This is openraft's default.
+///
+/// With fewer entries, a deferred follower might need a snapshot.
 pub(crate) const KEPT_ENTRIES_MIN: u64 = 1000;
 
 #[derive(Debug, Default)]

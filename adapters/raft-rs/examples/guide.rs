@@ -1,4 +1,4 @@
-//! The code for raft-rs in docs/embedding.md. Each host is alone, and `raft_rs.rs` runs a cluster.
+//! Shows calls, groups and snapshots with raft-rs. Each host is alone, and `raft_rs.rs` runs a cluster.
 
 use raft::eraftpb::Message;
 use raft::{RawNode, SnapshotStatus, storage::MemStorage};

@@ -19,6 +19,8 @@ pub(crate) const HEADER_BYTES: usize = 16;
 pub(crate) const ITEM_BYTES: usize = 16;
 
 /// The largest leaf that is written for several values. A reader of one value reads the whole leaf.
+///
+/// At this size a value of 4 KiB takes 6 KiB, as in bbolt. A larger leaf would save space, but slow down reads.
 pub(crate) const SHARED_LEAF_BYTES_MAX: usize = 16 << 10;
 
 const BRANCH: u16 = 1;

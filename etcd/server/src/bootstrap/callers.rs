@@ -4,6 +4,8 @@
 //! But running members ask each of their peers for streams, again and again: etcd every 100 ms, and
 //! raftwire at least every 200 ms. Each request names its sender. So a member that listens for a
 //! moment hears of a cluster that it has forgotten.
+//!
+//! Delaying the election instead would only make a wrong start rarer. The member would still serve once it leads.
 
 use super::ports::Ports;
 use super::roll_call::{CLUSTER_ID, shown};

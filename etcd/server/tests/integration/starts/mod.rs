@@ -1,4 +1,4 @@
-//! Every way in which a member can start. `docs/damage.md` has the table.
+//! Every way in which a member can start. `docs/damage.md` sums up the table.
 //!
 //! | file | holds |
 //! |---|---|
