@@ -29,7 +29,7 @@ impl<T: Serialize + DeserializeOwned> Format<T> for Postcard {
     const CHECK: Option<Check<T>> = Some(check);
 
     fn encode(value: &T) -> Result<Bytes, BoxError> {
-        Ok(postcard::to_stdvec(value)?.into())
+        postcard::to_stdvec(value).map(Bytes::from).map_err(|error| explain_writing(error, value))
     }
 
     fn decode(bytes: Bytes) -> Result<T, BoxError> {
@@ -38,14 +38,25 @@ impl<T: Serialize + DeserializeOwned> Format<T> for Postcard {
 }
 
 fn write<T: Serialize>(value: &T, out: &mut BytesMut) -> Result<(), BoxError> {
-    Ok(postcard::serialize_with_flavor(value, Appender(out))?)
+    postcard::serialize_with_flavor(value, Appender(out)).map_err(|it| explain_writing(it, value))
+}
+
+/// Recovers the text of an error from the value's own `Serialize`. postcard drops that text, and the format `Serde` keeps it.
+#[cold]
+fn explain_writing<T: Serialize>(error: postcard::Error, value: &T) -> BoxError {
+    match error {
+        postcard::Error::SerdeSerCustom => {
+            tagged::encode(value).map_or_else(Into::into, |_| error.into())
+        }
+        error => error.into(),
+    }
 }
 
 fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, BoxError> {
     let mut reader = postcard::Deserializer::from_bytes(bytes);
     let items_left =
         Cell::new(bytes.len().saturating_mul(ITEMS_PER_BYTE).saturating_add(FREE_ITEMS));
-    let value = T::deserialize(Limited::new(&mut reader, &items_left)).map_err(explain)?;
+    let value = T::deserialize(Limited::new(&mut reader, &items_left)).map_err(explain_reading)?;
     match reader.finalize()?.len() {
         0 => Ok(value),
         left => Err(format!("its type does not read the last {left} bytes").into()),
@@ -54,7 +65,7 @@ fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, BoxError> {
 
 /// Replaces postcard's vague error messages with the likely causes.
 #[cold]
-fn explain(error: postcard::Error) -> BoxError {
+fn explain_reading(error: postcard::Error) -> BoxError {
     match error {
         postcard::Error::SerdeDeCustom => {
             "it has an unknown variant, an invalid value or too many empty items, or is nested too deeply".into()
@@ -168,5 +179,15 @@ mod tests {
         assert!(checked(&Unread(1, 2)).unwrap_err().contains("the last 1 bytes"));
         assert!(checked(&Halved(4)).unwrap_err().contains("another value"));
         assert!(checked(&serde_json::json!(1)).unwrap_err().contains("such as `Serde`"));
+    }
+
+    #[test]
+    fn an_error_of_the_value_keeps_its_text() {
+        let value = std::cell::RefCell::new(7_u8);
+        let _borrowed = value.borrow_mut();
+        for result in [Postcard::encode(&value).map(drop), write(&value, &mut BytesMut::new())] {
+            let error = result.unwrap_err().to_string();
+            assert!(error.contains("already mutably borrowed"), "{error}");
+        }
     }
 }
