@@ -333,6 +333,7 @@ macro_rules! define_forwarder {
             ///
             /// The command is sent again only if it is certain to be in no log. So it is never applied twice.
             /// Writes that are under way at the same time may be applied in any order.
+            /// If you drop the future, the command may still be applied.
             ///
             /// # Errors
             ///
