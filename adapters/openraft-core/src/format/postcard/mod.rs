@@ -37,13 +37,13 @@ impl<T: Serialize + DeserializeOwned> Format<T> for Postcard {
     }
 }
 
-fn write<T: Serialize>(value: &T, out: &mut BytesMut) -> Result<(), BoxError> {
+fn write<T: Serialize + DeserializeOwned>(value: &T, out: &mut BytesMut) -> Result<(), BoxError> {
     postcard::serialize_with_flavor(value, Appender(out)).map_err(|it| explain_writing(it, value))
 }
 
 /// Recovers the text of an error from the value's own `Serialize`. postcard drops that text, and the format `Serde` keeps it.
 #[cold]
-fn explain_writing<T: Serialize>(error: postcard::Error, value: &T) -> BoxError {
+fn explain_writing<T: Serialize + DeserializeOwned>(error: postcard::Error, value: &T) -> BoxError {
     match error {
         postcard::Error::SerdeSerCustom => {
             tagged::encode(value).map_or_else(Into::into, |_| error.into())
