@@ -1,6 +1,7 @@
-//! Asks one name server one question. The callers choose the servers and the timeouts.
+//! Sends one DNS query to one name server. The callers choose the servers and the timeouts.
 //!
-//! The check of addresses needs PTR records, and `raftwire-etcd` needs SRV records. The resolver of the system lists neither.
+//! TLS needs all PTR records of a peer's address, to compare them with its certificate. `raftwire-etcd` needs SRV records
+//! to discover members. The system's resolver returns only one PTR record, and no SRV records.
 
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE};
@@ -9,18 +10,18 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 
-/// The question follows a header of this length.
+/// The length of a DNS header.
 const HEADER_BYTES: usize = 12;
 /// Flags in the third byte of the header. A truncated answer did not fit into a datagram.
 const RESPONSE: u8 = 0x80;
 const TRUNCATED: u8 = 0x02;
 
-/// An encoded question. It is public only for `raftwire-etcd`.
+/// An encoded DNS query. It is public only for `raftwire-etcd`.
 #[derive(Debug)]
 pub struct DnsQuery(Vec<u8>);
 
 impl DnsQuery {
-    /// Encodes a question. The `id` must be random, which makes it hard to forge an answer.
+    /// Encodes a query. The `id` must be random, which makes it hard to forge an answer.
     ///
     /// # Errors
     ///

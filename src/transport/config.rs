@@ -61,8 +61,8 @@ pub struct TransportConfig {
     /// This takes effect only between two members that both have the setting. Each incoming stream then takes 1 MiB of the
     /// budget of `pool`. Calls, and snapshots in one request, are not compressed.
     ///
-    /// Each outgoing stream and each lane of posted messages takes up to 2 MiB. The statistics of streams count compressed
-    /// bytes. The statistics and the rate limit of snapshots count expanded bytes.
+    /// Compression needs up to 2 MiB of memory for each outgoing stream, and for each connection that posts messages.
+    /// The statistics of streams count compressed bytes. For snapshots, the statistics and the rate limit count uncompressed bytes.
     #[cfg(feature = "compression")]
     pub compresses: bool,
     /// Whether the adapters for openraft and raft-rs may defer appends. True by default. Nothing else uses this setting.

@@ -98,8 +98,8 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Follower<C, S> {
             requests.close();
             requests.poll_recv(cx)
         });
-        // Separate calls of `append_entries` could change their order while raft's queue is full.
-        // The leader would take that for a lost log.
+        // A stream keeps the appends in order. Separate calls of `append_entries` could be reordered while raft's queue is full.
+        // The leader would then assume that this follower has lost its log.
         let mut results = pin!(raft.stream_append(requests).fuse());
         let (mut next, mut is_following) = (results.next().await, false);
         while let Some(Ok(Ok(mut acked))) = next {

@@ -185,7 +185,7 @@ macro_rules! __declare_raft {
                         $crate::Input::Message(it) if it.to() != node.raft.id => {
                             return __raft::Result::Err(__raft::Error::StepPeerNotFound);
                         }
-                        // A fork may have changed `step`. So appends use it too, although it frees their list.
+                        // Appends also go through `step`, because a fork of raft-rs may have changed it. That costs one allocation per append.
                         $crate::Input::Message(it) => node.step(it.into_message())?,
                         $crate::Input::Unreachable(replica) => node.report_unreachable(replica),
                         $crate::Input::Snapshot(replica, status) => node.report_snapshot(replica, status),

@@ -1,4 +1,4 @@
-//! Shows calls, groups and snapshots with raft-rs. Each host is alone, and `raft_rs.rs` runs a cluster.
+//! Shows calls, groups and snapshots with raft-rs. The hosts here have no peers. For a whole cluster, see `raft_rs.rs`.
 
 use raft::eraftpb::Message;
 use raft::{RawNode, SnapshotStatus, storage::MemStorage};

@@ -20,7 +20,7 @@ pub(crate) const ITEM_BYTES: usize = 16;
 
 /// The largest leaf that is written for several values. A reader of one value reads the whole leaf.
 ///
-/// At this size a value of 4 KiB takes 6 KiB, as in bbolt. A larger leaf would save space, but slow down reads.
+/// With this limit, a value of 4 KiB takes 6 KiB on disk, as in bbolt. A larger leaf would save space, but slow down reads.
 pub(crate) const SHARED_LEAF_BYTES_MAX: usize = 16 << 10;
 
 const BRANCH: u16 = 1;

@@ -221,8 +221,8 @@ impl Account {
 
     /// Returns how many unreserved bytes the connection may hold before it slows its client down.
     ///
-    /// By default that is 8 MiB, or 256 KiB while all connections hold over 64 MiB. Refusals begin at twice these
-    /// 8 and 64 MiB, so a client is slowed down first.
+    /// The default is 8 MiB, or 256 KiB while all connections hold over 64 MiB. The server refuses requests only above
+    /// 16 MiB for one connection, or 128 MiB for all. So it slows a client down first.
     pub(crate) fn easy_bytes(&self) -> usize {
         let is_tight = self.unreserved.all() > self.budget.part_bytes / 4;
         if is_tight { OWN_REQUEST_BYTES } else { self.budget.share_bytes() / 2 }

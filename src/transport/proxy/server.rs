@@ -84,7 +84,7 @@ impl fmt::Debug for Server {
 /// Replaces each `%XX` with its byte. Refuses any other `%`, as Go does.
 fn unescape(text: &str) -> Option<Vec<u8>> {
     let bytes: Vec<u8> = percent_decode_str(text).collect();
-    // The crate copies an invalid escape, while a valid one shrinks by two bytes.
+    // `percent_decode_str` leaves an invalid escape unchanged. Each valid escape makes the result two bytes shorter.
     (bytes.len() + 2 * text.matches('%').count() == text.len()).then_some(bytes)
 }
 

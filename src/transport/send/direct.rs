@@ -1,7 +1,7 @@
 //! Lets the sender write a lone message itself, so that the peer already works while the sender's task goes on.
 //!
 //! The writer task is still woken. It updates the counters, writes any remaining bytes, and handles errors. Messages
-//! that are sent before it runs form a batch as usual. TLS has no direct writes, because the writer owns its state.
+//! that are sent before it runs form a batch as usual. TLS has no direct writes, because the writer task owns the TLS session.
 //!
 //! `queue/timing.rs` calls this, and `writer.rs` makes all other writes.
 

@@ -5,7 +5,7 @@
 //! raftwire at least every 200 ms. Each request names its sender. So a member that listens for a
 //! moment hears of a cluster that it has forgotten.
 //!
-//! Delaying the election instead would only make a wrong start rarer. The member would still serve once it leads.
+//! Delaying the election is not enough. A member that has lost its data could still become the leader later, and serve clients.
 
 use super::ports::Ports;
 use super::roll_call::{CLUSTER_ID, shown};

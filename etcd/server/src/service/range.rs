@@ -3,8 +3,9 @@
 //! A short range is read at once if it is in memory. Any other is read on other threads. A range that is too
 //! long for its budget, or has large values, is read while it is sent.
 //!
-//! On a thread for clients, a list of 100 MB would delay all other requests by 500 ms. Reading small pairs while they
-//! are sent takes two to four times as long. gRPC needs the length first, so the member reads them twice.
+//! Reading 100 MB on a thread that serves clients would delay its other requests by 500 ms.
+//! Streaming a range of small values takes two to four times as long as reading it into memory.
+//! The member must read a streamed range twice, because gRPC sends the total length first.
 
 use super::encode::Prepared;
 use super::read_ahead::read_ahead;

@@ -1,6 +1,6 @@
 //! Reads the parts of a response as the client takes them. If the client is slow, reads the rest into memory.
 //!
-//! A compaction can then no longer end the response.
+//! Once the response is in memory, a compaction cannot make it fail.
 
 use futures_util::{Stream, StreamExt, stream};
 use std::collections::VecDeque;
