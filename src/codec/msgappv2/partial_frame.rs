@@ -123,13 +123,16 @@ impl<E> PartialFrame<E> {
     ) -> Result<(), usize> {
         // The list never needs more room than the announced entries take.
         let most = self.entries.len().saturating_add(self.left);
-        let doubled = wanted.max((2 * self.entries.capacity()).min(most));
+        let capacity = self.entries.capacity();
+        let longer_by = |more: usize| wanted.max((capacity + more).min(most));
+        // Each growth copies the list. If it could grow by single entries, a frame would take quadratic time.
+        let (doubled, least) = (longer_by(capacity), longer_by(capacity / 8));
         let wanted = if self.charge_for(doubled, slicer) {
             doubled
-        } else if self.charge_for(wanted, slicer) {
-            wanted
+        } else if self.charge_for(least, slicer) {
+            least
         } else {
-            let bytes = wanted * size_of::<E>();
+            let bytes = least * size_of::<E>();
             let charged = self.charge.as_ref().map_or(0, Charge::bytes);
             let can_ever_fit = bytes <= slicer.pool.config().budget_bytes;
             return Err(if can_ever_fit { bytes - charged } else { bytes });
@@ -179,17 +182,22 @@ mod tests {
     use crate::buf::{Pool, PoolConfig};
 
     #[test]
-    fn doubles_a_large_list_as_far_as_the_budget_allows() {
-        let pool = Pool::new(PoolConfig { budget_bytes: 50_000, ..PoolConfig::default() });
+    fn doubles_a_large_list_or_adds_an_eighth_if_the_budget_is_tight() {
+        let pool = Pool::new(PoolConfig { budget_bytes: 64_000, ..PoolConfig::default() });
         let (slicer, vecs) = (PayloadSlicer::new(pool.clone()), VecPool::<u64>::new());
         let mut frame = PartialFrame::new(10_000, 1, Deviations::default());
-        for (more, capacity) in [(3000, 3000), (1, 6000), (1, 6001)] {
+        for (more, capacity) in [(3200, 3200), (1, 6400), (1, 7200)] {
             assert_eq!(frame.make_room(more, &slicer, &vecs), Ok(()));
             assert_eq!(frame.entries.capacity(), capacity);
             assert_eq!(pool.stats().allocated_bytes, 8 * capacity);
             frame.entries.resize(capacity, 0);
         }
-        let _other = Charge::new(&pool, 1900).unwrap();
-        assert_eq!(frame.make_room(100, &slicer, &vecs), Err(800), "only the growth is missing");
+        assert_eq!(frame.make_room(1, &slicer, &vecs), Err(64_800), "the frame can never fit");
+
+        frame.left = 800;
+        let other = Charge::new(&pool, 1).unwrap();
+        assert_eq!(frame.make_room(1, &slicer, &vecs), Err(6400), "only the growth is missing");
+        drop(other);
+        assert_eq!(frame.make_room(1, &slicer, &vecs), Ok(()), "the frame fits exactly");
     }
 }
