@@ -235,6 +235,8 @@ impl HttpClient {
         };
         let reading = self.read_text(&mut body, &mut text);
         let _ = timeout(within, reading).await;
+        // The last read may have gone past the limit.
+        text.truncate(ERROR_TEXT_BYTES_MAX);
         (text, body.is_over())
     }
 
@@ -249,6 +251,27 @@ impl HttpClient {
                 },
                 _ => return,
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::AsyncWriteExt;
+
+    #[tokio::test]
+    async fn cuts_a_long_error_text_at_the_limit_however_it_arrives() {
+        let head = b"HTTP/1.1 412 x\r\nContent-Length: 3000\r\n\r\n";
+        let (head, _) = ResponseHead::parse(head, &HeadLimits::default()).unwrap().unwrap();
+        let body = [b'x'; 3000];
+        for arrived in [0, 1000, 1025, 3000] {
+            let (socket, mut server) = tokio::io::duplex(body.len());
+            let mut client = HttpClient::new(Box::new(socket));
+            client.received.extend_from_slice(&body[..arrived]);
+            server.write_all(&body[arrived..]).await.unwrap();
+            let (text, _) = client.text(&head, Duration::from_secs(60)).await;
+            assert_eq!(text.len(), ERROR_TEXT_BYTES_MAX, "{arrived}");
         }
     }
 }
