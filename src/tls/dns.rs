@@ -3,6 +3,7 @@
 //! TLS needs all PTR records of a peer's address, to compare them with its certificate. `raftwire-etcd` needs SRV records
 //! to discover members. The system's resolver returns only one PTR record, and no SRV records.
 
+use crate::buf::Reader;
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE};
 use std::io;
@@ -70,7 +71,7 @@ async fn exchange(server: SocketAddr, query: &[u8], only_tcp: bool) -> io::Resul
             answer.clear();
             socket.recv_buf(&mut answer).await?;
         }
-        if answer.get(2).is_some_and(|flags| flags & TRUNCATED == 0) {
+        if read_header(&answer).is_some_and(|(_, flags, _)| flags & TRUNCATED == 0) {
             return Ok(answer);
         }
     }
@@ -84,10 +85,19 @@ async fn exchange(server: SocketAddr, query: &[u8], only_tcp: bool) -> io::Resul
 
 /// Returns whether a message is a response with the id and the question of the query.
 fn is_answer(message: &[u8], query: &[u8]) -> bool {
-    let questions = message.get(HEADER_BYTES..query.len()).zip(query.get(HEADER_BYTES..));
-    message.get(..2) == query.get(..2)
-        && message.get(2).is_some_and(|flags| flags & RESPONSE != 0)
-        && questions.is_some_and(|(repeated, asked)| repeated.eq_ignore_ascii_case(asked))
+    let Some((id, flags, mut rest)) = read_header(message) else { return false };
+    let Some((query_id, _, question)) = read_header(query) else { return false };
+    let asked = question.rest();
+    id == query_id
+        && flags & RESPONSE != 0
+        && rest.take(asked.len()).is_some_and(|it| it.rest().eq_ignore_ascii_case(asked))
+}
+
+/// Returns the id, the first byte of the flags, and a reader of the bytes after the header.
+fn read_header(message: &[u8]) -> Option<([u8; 2], u8, Reader<'_>)> {
+    let mut rest = Reader::new(message);
+    let mut header = rest.take(HEADER_BYTES)?;
+    Some((header.array()?, header.u8()?, rest))
 }
 
 #[cfg(test)]
@@ -104,6 +114,9 @@ mod tests {
         assert!(!is_answer(&message(8, RESPONSE, "question"), &query));
         assert!(!is_answer(&message(7, RESPONSE, "another question"), &query));
         assert!(!is_answer(&query, &query));
-        assert!(!is_answer(&[], &query));
+        let answer = message(7, RESPONSE, "question");
+        for len in 0..=answer.len() {
+            assert_eq!(is_answer(answer.split_at(len).0, &query), len == answer.len());
+        }
     }
 }

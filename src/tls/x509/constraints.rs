@@ -5,6 +5,7 @@
 
 use super::names::{ADDRESS, AltNames, HOST, MAILBOX, URI, address, ascii, has_only, is_domain};
 use super::schema::{self, Any, Subtree};
+use crate::buf::Reader;
 use asn1::parse_single;
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -131,7 +132,9 @@ impl Subtrees {
 
 impl Network {
     fn new(bytes: &[u8]) -> Option<Self> {
-        let (base, mask) = bytes.split_at_checked(bytes.len() / 2)?;
+        let mut reader = Reader::new(bytes);
+        let base = reader.take(bytes.len() / 2)?.rest();
+        let mask = reader.rest();
         let width = u32::try_from(8 * mask.len()).ok()?;
         let (base, mask) = (address(base)?, bits(address(mask)?));
         let host_bits = mask.trailing_zeros().min(width);

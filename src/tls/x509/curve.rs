@@ -2,6 +2,7 @@
 //!
 //! A provider for rustls checks that only when it verifies a signature of the key.
 
+use crate::buf::Reader;
 use num_bigint::BigUint;
 use tokio_rustls::rustls::pki_types::{AlgorithmIdentifier, alg_id};
 
@@ -50,8 +51,9 @@ impl Curve {
         if point.len() != self.prime.len() {
             return false;
         }
-        let (x, y) = point.split_at(point.len() / 2);
-        let [x, y] = [x, y].map(BigUint::from_bytes_be);
+        let mut reader = Reader::new(point);
+        let Some(x) = reader.take(point.len() / 2) else { return false };
+        let [x, y] = [x.rest(), reader.rest()].map(BigUint::from_bytes_be);
         x < prime && y < prime && (y.pow(2) + &x * 3u8) % &prime == (x.pow(3) + b) % &prime
     }
 }
