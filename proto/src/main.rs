@@ -30,8 +30,8 @@ struct Output {
 impl Output {
     /// Returns a file of Rust code, with a first line that names its source.
     fn code(path: &'static str, source: &str, code: &str) -> Self {
-        let head = format!("// Generated from proto/{source} by `{COMMAND}`: do not edit.");
-        Self { path, content: format!("{head}\n\n{code}").into() }
+        let first_line = format!("// Generated from proto/{source} by `{COMMAND}`: do not edit.");
+        Self { path, content: format!("{first_line}\n\n{code}").into() }
     }
 }
 

@@ -20,12 +20,12 @@ pub(crate) struct Item {
 }
 
 impl Item {
-    fn new(source: &str, head: &str, keyword: &str, name: String, body: &str) -> Self {
+    fn new(source: &str, preamble: &str, keyword: &str, name: String, body: &str) -> Self {
         let mut body: String = body.lines().map(|line| format!("\n    {line}")).collect();
         if !body.is_empty() {
             body.push('\n');
         }
-        let code = format!("{head}pub {keyword} {name} {{{body}}}\n");
+        let code = format!("{preamble}pub {keyword} {name} {{{body}}}\n");
         Self { name, source: source.to_owned(), code }
     }
 }
@@ -33,15 +33,15 @@ impl Item {
 /// Returns the struct for a message.
 pub(crate) fn message(message: &MessageDescriptor) -> Result<Item> {
     let (source, file) = (message.full_name(), message.parent_file());
-    let mut head = match view::shared(source) {
+    let mut preamble = match view::shared(source) {
         Some(shared) => format!("/// {}\n", shared.doc),
         None => doc(&file, message.path()),
     };
     if view::DESERIALIZED.contains(&source) {
-        head += &derives(fields(message), "Message, serde::Deserialize");
-        head += "#[serde(default)]\n";
+        preamble += &derives(fields(message), "Message, serde::Deserialize");
+        preamble += "#[serde(default)]\n";
     } else {
-        head += &derives(fields(message), "Message");
+        preamble += &derives(fields(message), "Message");
     }
 
     let mut body = String::new();
@@ -52,13 +52,13 @@ pub(crate) fn message(message: &MessageDescriptor) -> Result<Item> {
             Some(_) => {}
         }
     }
-    Ok(Item::new(source, &head, "struct", type_name(source), &body))
+    Ok(Item::new(source, &preamble, "struct", type_name(source), &body))
 }
 
 /// Returns the enum for a oneof.
 pub(crate) fn oneof(oneof: &OneofDescriptor) -> Result<Item> {
     let file = oneof.parent_file();
-    let head = doc(&file, oneof.path()) + &derives(oneof.fields(), "Oneof");
+    let preamble = doc(&file, oneof.path()) + &derives(oneof.fields(), "Oneof");
     let mut body = String::new();
     for field in oneof.fields() {
         let (kind, rust_type) = value_type(&field)?;
@@ -66,13 +66,13 @@ pub(crate) fn oneof(oneof: &OneofDescriptor) -> Result<Item> {
         body += &doc(&file, field.path());
         body += &format!("#[prost({kind}, tag = \"{tag}\")]\n{name}({rust_type}),\n");
     }
-    Ok(Item::new(oneof.full_name(), &head, "enum", oneof_names(oneof).1, &body))
+    Ok(Item::new(oneof.full_name(), &preamble, "enum", oneof_names(oneof).1, &body))
 }
 
 /// Returns the enum for an enum of protobuf.
 pub(crate) fn enumeration(enumeration: &EnumDescriptor) -> Item {
     let (source, file) = (enumeration.full_name(), enumeration.parent_file());
-    let head = doc(&file, enumeration.path())
+    let preamble = doc(&file, enumeration.path())
         + "#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Enumeration)]\n"
         + "#[repr(i32)]\n";
     let mut body = String::new();
@@ -80,7 +80,7 @@ pub(crate) fn enumeration(enumeration: &EnumDescriptor) -> Item {
         body += &doc(&file, value.path());
         body += &format!("{} = {},\n", type_name(value.full_name()), value.number());
     }
-    Item::new(source, &head, "enum", type_name(source), &body)
+    Item::new(source, &preamble, "enum", type_name(source), &body)
 }
 
 /// Returns the fields of a protobuf message that the generated struct gets.

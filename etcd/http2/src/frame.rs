@@ -1,8 +1,8 @@
-//! Frames: a head of 9 bytes, and a payload (RFC 9113, sections 4 and 6).
+//! Frames: a prefix of 9 bytes, and a payload (RFC 9113, sections 4 and 6).
 
 use bytes::{Buf, BufMut, BytesMut};
 
-pub(crate) const HEAD_BYTES: usize = 9;
+pub(crate) const PREFIX_BYTES: usize = 9;
 
 /// The longest payload that this server accepts, and that every client accepts.
 pub(crate) const PAYLOAD_BYTES_MAX: usize = 16 << 10;
@@ -51,24 +51,24 @@ pub enum Reason {
     EnhanceYourCalm = 11,
 }
 
-/// The head of a frame.
+/// The prefix of a frame.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Head {
+pub(crate) struct Prefix {
     pub(crate) len: usize,
     pub(crate) kind: u8,
     pub(crate) flags: u8,
     pub(crate) stream: u32,
 }
 
-impl Head {
+impl Prefix {
     pub(crate) fn parse(input: &[u8]) -> Option<Self> {
-        let mut head = input.get(..HEAD_BYTES)?;
+        let mut prefix = input.get(..PREFIX_BYTES)?;
         Some(Self {
-            len: usize::try_from(head.get_uint(3)).ok()?,
-            kind: head.get_u8(),
-            flags: head.get_u8(),
+            len: usize::try_from(prefix.get_uint(3)).ok()?,
+            kind: prefix.get_u8(),
+            flags: prefix.get_u8(),
             // The first bit is reserved.
-            stream: head.get_u32() & 0x7fff_ffff,
+            stream: prefix.get_u32() & 0x7fff_ffff,
         })
     }
 
@@ -86,7 +86,7 @@ impl Head {
 
 /// Writes a frame whose payload is one number.
 pub(crate) fn write_number(out: &mut BytesMut, kind: u8, stream: u32, number: u32) {
-    Head { len: 4, kind, flags: 0, stream }.write(out);
+    Prefix { len: 4, kind, flags: 0, stream }.write(out);
     out.put_u32(number);
 }
 
@@ -97,10 +97,10 @@ pub(crate) fn write_fields(out: &mut BytesMut, stream: u32, fields: &[u8], end_s
     let mut rest = fields;
     while rest.len() > PAYLOAD_BYTES_MAX {
         let (first, others) = rest.split_at(PAYLOAD_BYTES_MAX);
-        Head { len: first.len(), kind, flags, stream }.write(out);
+        Prefix { len: first.len(), kind, flags, stream }.write(out);
         out.put_slice(first);
         (kind, flags, rest) = (CONTINUATION, 0, others);
     }
-    Head { len: rest.len(), kind, flags: flags | END_HEADERS, stream }.write(out);
+    Prefix { len: rest.len(), kind, flags: flags | END_HEADERS, stream }.write(out);
     out.put_slice(rest);
 }

@@ -55,7 +55,7 @@ pub(crate) enum Content {
     /// The stored pair.
     Pair,
     /// The pair without its value. Usually the index has all of it.
-    Head,
+    WithoutValue,
 }
 
 /// The keys of a range at one revision.
@@ -125,9 +125,10 @@ pub(crate) fn locate(
                         continue;
                     }
                     found.pairs.push(match (content, version.latest) {
-                        (Content::Head, Some(latest)) => {
-                            latest.head(span.key(at).to_vec().into()).encode_to_vec().into()
-                        }
+                        (Content::WithoutValue, Some(latest)) => latest
+                            .without_value(span.key(at).to_vec().into())
+                            .encode_to_vec()
+                            .into(),
                         _ => state.unsaved_pair(version.revision).cloned().unwrap_or_else(|| {
                             found.in_file.push((version.revision, found.pairs.len()));
                             Bytes::new()
@@ -184,7 +185,7 @@ pub(crate) fn range(source: &impl Source, request: &RangeRequest) -> Result<Rang
     };
     // The index does not have the values that a request may sort by.
     let needs_values = !request.keys_only || request.sort_target() == SortTarget::Value;
-    let content = if needs_values { Content::Pair } else { Content::Head };
+    let content = if needs_values { Content::Pair } else { Content::WithoutValue };
     let range = KeyRange::new(&request.key, &request.range_end);
     let Found { mut pairs, count, .. } = find(source, &range, revision, pairs_max, content)?;
     if selects(request) {
@@ -194,10 +195,10 @@ pub(crate) fn range(source: &impl Source, request: &RangeRequest) -> Result<Rang
     pairs.truncate(limit.unwrap_or(usize::MAX));
     if request.keys_only {
         for pair in &mut pairs {
-            let head = decode(pair)?;
+            let decoded = decode(pair)?;
             // etcd takes these pairs from its index, which has no leases.
-            let lease = if needs_values { head.lease } else { 0 };
-            *pair = KeyValue { value: Bytes::new(), lease, ..head }.encode_to_vec().into();
+            let lease = if needs_values { decoded.lease } else { 0 };
+            *pair = KeyValue { value: Bytes::new(), lease, ..decoded }.encode_to_vec().into();
         }
     }
     Ok(RangeResponse { header: ResponseHeader::at(current), kvs: pairs, more, count })
@@ -259,12 +260,12 @@ fn select(request: &RangeRequest, pairs: &[Bytes]) -> Result<Vec<Bytes>, Error> 
         |revision, min, max| (min == 0 || revision >= min) && (max == 0 || revision <= max);
     let mut selected = Vec::new();
     for pair in pairs {
-        let head = decode(pair)?;
-        let (modified, created) = (head.mod_revision, head.create_revision);
+        let decoded = decode(pair)?;
+        let (modified, created) = (decoded.mod_revision, decoded.create_revision);
         if is_within(modified, request.min_mod_revision, request.max_mod_revision)
             && is_within(created, request.min_create_revision, request.max_create_revision)
         {
-            selected.push((head, pair.clone()));
+            selected.push((decoded, pair.clone()));
         }
     }
     let compare: fn(&KeyValue, &KeyValue) -> Ordering = match request.sort_target() {

@@ -271,10 +271,10 @@ fn holds(source: &impl Source, condition: &Compare) -> Result<bool, Error> {
         })?;
         if let Some(latest) = latest {
             source.spend(1, 0)?;
-            return Ok(satisfies(condition, target, &latest.head(Bytes::new())));
+            return Ok(satisfies(condition, target, &latest.without_value(Bytes::new())));
         }
     }
-    let content = if is_value { Content::Pair } else { Content::Head };
+    let content = if is_value { Content::Pair } else { Content::WithoutValue };
     let range = KeyRange::new(&condition.key, &condition.range_end);
     let pairs = find(source, &range, source.revision(), usize::MAX, content)?.pairs;
     if pairs.is_empty() {

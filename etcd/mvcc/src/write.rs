@@ -64,7 +64,10 @@ impl<'a> Changes<'a> {
                 lease,
             };
             let key = key.clone();
-            pair = encode(&KeyValue { key, value, ..latest.head(Bytes::new()) }, &mut state.pairs);
+            pair = encode(
+                &KeyValue { key, value, ..latest.without_value(Bytes::new()) },
+                &mut state.pairs,
+            );
             let version = Version { revision, latest, crc: crc32c::crc32c(&pair) };
             new = version.summary();
             version

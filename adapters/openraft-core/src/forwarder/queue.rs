@@ -6,7 +6,7 @@
 use super::{Forwarder, NotWritten, Shared, lock};
 use crate::error::Error;
 use crate::release::Release;
-use crate::wire::forwarded::{BATCH_BYTES_MAX, BATCH_WRITES_MAX, COMMAND_HEAD_BYTES};
+use crate::wire::forwarded::{BATCH_BYTES_MAX, BATCH_WRITES_MAX, COMMAND_PREFIX_BYTES};
 use bytes::Bytes;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -117,7 +117,7 @@ impl<R: Release, T: Send + 'static> Batch<R, T> {
             Checked::Own(..) => self.encoded.is_empty(),
             Checked::Encoded(bytes) => {
                 self.own.is_empty()
-                    && self.encoded_bytes + COMMAND_HEAD_BYTES + bytes.len() <= BATCH_BYTES_MAX
+                    && self.encoded_bytes + COMMAND_PREFIX_BYTES + bytes.len() <= BATCH_BYTES_MAX
             }
         };
         self.callers.is_empty() || (fits && write.timeout == self.timeout)
@@ -128,7 +128,7 @@ impl<R: Release, T: Send + 'static> Batch<R, T> {
         match write.command {
             Checked::Own(command, bytes) => self.own.push((command, bytes)),
             Checked::Encoded(bytes) => {
-                self.encoded_bytes += COMMAND_HEAD_BYTES + bytes.len();
+                self.encoded_bytes += COMMAND_PREFIX_BYTES + bytes.len();
                 self.encoded.push(bytes);
             }
         }

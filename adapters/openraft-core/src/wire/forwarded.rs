@@ -16,7 +16,7 @@ pub(crate) const REST: &str = "raftwire.rest";
 /// The limits of one [`Writes`] request. The size includes each command's protobuf tag and length prefix.
 pub(crate) const BATCH_WRITES_MAX: usize = 1024;
 pub(crate) const BATCH_BYTES_MAX: usize = 256 << 10;
-pub(crate) const COMMAND_HEAD_BYTES: usize = 4;
+pub(crate) const COMMAND_PREFIX_BYTES: usize = 4;
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Writes {

@@ -5,7 +5,7 @@
 //! A connection has one timer, which only moves if something is due earlier. So a request sets no timer.
 
 use super::{Connection, SETTINGS_MAX, UNREAD_RESPONSES_MAX};
-use crate::frame::{self, Head, Reason};
+use crate::frame::{self, Prefix, Reason};
 use crate::stream::{Incoming, Stream};
 use crate::{Error, Handler, Limits, Resource};
 use bytes::BufMut;
@@ -108,12 +108,12 @@ impl Clock {
 
 /// Measures for how long the client has moved too few bytes.
 #[derive(Default)]
-pub(crate) struct Pace {
+pub(crate) struct Slowness {
     bytes: usize,
     ticks: u8,
 }
 
-impl Pace {
+impl Slowness {
     pub(crate) const fn add(&mut self, bytes: usize) {
         self.bytes = self.bytes.saturating_add(bytes);
     }
@@ -173,7 +173,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             if clock.pinged.replace(now).is_some() {
                 return Err(timed_out("the client has not answered a ping"));
             }
-            Head { len: 8, kind: frame::PING, flags: 0, stream: 0 }.write(&mut self.output.frames);
+            Prefix { len: 8, kind: frame::PING, flags: 0, stream: 0 }
+                .write(&mut self.output.frames);
             self.output.frames.put_u64(0);
         }
         let has_deadline = clock.deadline.take_if(|deadline| *deadline <= now).is_some();
@@ -223,9 +224,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     fn end_stalled_requests(&mut self) {
         // The connection does not poll its calls meanwhile, and any of them may hold what other clients need.
         let is_blocked = !self.may_collect() || !self.may_answer_calls();
-        let mut are_calls_stalled = self.pace.tick(is_blocked, CONNECTION_BYTES_MIN);
+        let mut are_calls_stalled = self.slowness.tick(is_blocked, CONNECTION_BYTES_MIN);
         let lacks_memory = !self.account.has_room_for_response();
-        let has_stalled = |it: &Stream<H>| !it.data.is_empty() && it.pace.ticks >= TICKS;
+        let has_stalled = |it: &Stream<H>| !it.data.is_empty() && it.slowness.ticks >= TICKS;
         let may_stall = self.account.may_stall(self.streams.values().any(has_stalled));
         let lacks_responses =
             lacks_memory || !may_stall || self.handler.is_scarce(Resource::Responses);
@@ -237,11 +238,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         for (id, stream) in &mut self.streams {
             let must_send = stream.awaits_request();
             let must_read = !stream.data.is_empty() && (lacks_memory || !stream.may_wait());
-            let is_stalled = stream.pace.tick(must_send || must_read, STREAM_BYTES_MIN);
+            let is_stalled = stream.slowness.tick(must_send || must_read, STREAM_BYTES_MIN);
             is_sender_stalled |= is_stalled && must_send;
             if must_read && !stream.may_wait() {
                 is_reader_stalled |= is_stalled;
-                unread += usize::from(stream.pace.ticks > TICKS / 2);
+                unread += usize::from(stream.slowness.ticks > TICKS / 2);
             }
             let holds_request = must_send || stream.inflow.reservation.is_some();
             let is_in_the_way = (must_read && lacks_responses) || (holds_request && lacks_requests);

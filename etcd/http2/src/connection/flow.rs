@@ -11,7 +11,7 @@
 use super::Connection;
 use crate::Handler;
 use crate::budget::Reservation;
-use crate::frame::{self, Head};
+use crate::frame::{self, Prefix};
 use crate::inflow::is_compressed;
 use crate::stream::{Incoming, Stream};
 use bytes::BufMut;
@@ -153,7 +153,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         if std::mem::replace(&mut self.receive_window, window) == window {
             return;
         }
-        Head { len: 6, kind: frame::SETTINGS, flags: 0, stream: 0 }.write(&mut self.output.frames);
+        Prefix { len: 6, kind: frame::SETTINGS, flags: 0, stream: 0 }
+            .write(&mut self.output.frames);
         // SETTINGS_INITIAL_WINDOW_SIZE
         self.output.frames.put_u16(4);
         self.output.frames.put_uint(window as u64, 4);

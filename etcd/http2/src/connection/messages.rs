@@ -4,8 +4,8 @@
 
 use super::flow::{STREAM_WINDOW, TIGHT_STREAM_WINDOW, signed};
 use super::receive::Violation;
-use super::{Connection, Pace};
-use crate::frame::{self, Head};
+use super::{Connection, Slowness};
+use crate::frame::{self, Prefix};
 use crate::inflow::is_compressed;
 use crate::stream::Incoming;
 use crate::{Handler, Reason};
@@ -20,8 +20,12 @@ const UNPACKED_PER_BYTE: usize = 1032;
 
 impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     /// Adds the payload of a DATA frame to its request.
-    pub(super) fn add_to_request(&mut self, head: Head, payload: &[u8]) -> Result<(), Violation> {
-        let (id, is_last) = (head.stream, head.has(frame::END_STREAM));
+    pub(super) fn add_to_request(
+        &mut self,
+        prefix: Prefix,
+        payload: &[u8],
+    ) -> Result<(), Violation> {
+        let (id, is_last) = (prefix.stream, prefix.has(frame::END_STREAM));
         let error = |reason| Violation::Stream(id, reason);
         let Some(stream) = self.streams.get_mut(&id) else {
             self.check_not_idle(id)?;
@@ -29,7 +33,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             return if is_expected { Ok(()) } else { Err(error(Reason::StreamClosed)) };
         };
         // The client may not know yet that the windows have shrunk.
-        stream.inflow.credit -= signed(head.len);
+        stream.inflow.credit -= signed(prefix.len);
         if stream.inflow.credit + signed(STREAM_WINDOW) < 0 {
             return Err(error(Reason::FlowControl));
         }
@@ -45,7 +49,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             Incoming::Call(_) | Incoming::Body(_) => {}
         }
         self.has_received_data |= !payload.is_empty();
-        stream.pace.add(payload.len());
+        stream.slowness.add(payload.len());
         if inflow.reservation.is_some()
             && inflow.passed_bytes == 0
             && let Some(bytes) = inflow.announced_bytes()
@@ -59,7 +63,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             if !messages.is_empty() {
                 self.work_bytes_left = self.work_bytes_left.saturating_sub(work_bytes(&messages));
                 inflow.passed_bytes += messages.len() + PIECE_BYTES;
-                stream.pace = Pace::default();
+                stream.slowness = Slowness::default();
                 // Sending fails if the handler has dropped the body.
                 let _ = sender.send(Some(messages));
             }
@@ -94,7 +98,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         let inflow = &mut stream.inflow;
         let rest = take(&mut inflow.buffer).freeze();
         inflow.passed_bytes += rest.len();
-        stream.pace = Pace::default();
+        stream.slowness = Slowness::default();
         match std::mem::replace(&mut stream.request, next) {
             Incoming::Call(method) => {
                 if is_compressed(&rest) && inflow.reservation.is_none() {

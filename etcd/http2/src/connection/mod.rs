@@ -24,11 +24,11 @@ mod receive;
 mod send;
 mod streams;
 
-pub(crate) use clock::Pace;
+pub(crate) use clock::Slowness;
 
 use self::streams::StreamLimit;
 use crate::budget::Account;
-use crate::frame::{self, Head};
+use crate::frame::{self, Prefix};
 use crate::stream::{Call, NextPiece, Stream};
 use crate::{Error, Handler, Limits, PREFACE, hpack};
 use bytes::{Buf, BufMut, BytesMut};
@@ -186,7 +186,7 @@ struct Connection<S, H: Handler> {
     /// How many bytes may still be unpacked in this poll.
     work_bytes_left: usize,
     /// A HEADERS frame that CONTINUATION frames complete.
-    unfinished: Option<(Head, BytesMut)>,
+    unfinished: Option<(Prefix, BytesMut)>,
     /// How often the client may still change its settings.
     settings_left: u32,
     last_stream: u32,
@@ -235,7 +235,7 @@ struct Connection<S, H: Handler> {
     /// How many responses to calls the client has not read completely.
     unread_responses: usize,
     /// How much the client has read since its calls were last polled.
-    pace: Pace,
+    slowness: Slowness,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
@@ -253,7 +253,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         // 3: SETTINGS_MAX_CONCURRENT_STREAMS, 4: SETTINGS_INITIAL_WINDOW_SIZE, 6: SETTINGS_MAX_HEADER_LIST_SIZE.
         let settings =
             [(3, stream_limit.streams_max()), (4, STREAM_WINDOW), (6, hpack::LIST_BYTES_MAX)];
-        Head { len: 6 * settings.len(), kind: frame::SETTINGS, flags: 0, stream: 0 }
+        Prefix { len: 6 * settings.len(), kind: frame::SETTINGS, flags: 0, stream: 0 }
             .write(&mut output.frames);
         for (setting, value) in settings {
             output.frames.put_u16(setting);
@@ -298,7 +298,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             stream_window: WINDOW.into(),
             queue: VecDeque::new(),
             unread_responses: 0,
-            pace: Pace::default(),
+            slowness: Slowness::default(),
         };
         connection.write_window(0, CONNECTION_WINDOW - usize::from(WINDOW));
         connection
@@ -388,7 +388,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                 if was_full {
                     self.clock.iter_mut().for_each(Clock::hear);
                 }
-                self.pace.add(written);
+                self.slowness.add(written);
                 if written == 0 {
                     return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
                 }

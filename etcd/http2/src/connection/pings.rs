@@ -7,7 +7,7 @@
 //!
 //! Source: grpc-go `internal/transport/bdp_estimator.go`.
 
-use crate::frame::{self, Head};
+use crate::frame::{self, Prefix};
 use bytes::BytesMut;
 
 /// The payload of a probe.
@@ -58,6 +58,6 @@ impl Pings {
 }
 
 fn answer(payload: &[u8], output: &mut BytesMut) {
-    Head { len: payload.len(), kind: frame::PING, flags: frame::ACK, stream: 0 }.write(output);
+    Prefix { len: payload.len(), kind: frame::PING, flags: frame::ACK, stream: 0 }.write(output);
     output.extend_from_slice(payload);
 }

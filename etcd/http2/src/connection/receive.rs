@@ -1,7 +1,7 @@
 //! Processes the frames of the client.
 
-use super::{CONNECTION_WINDOW, Clock, Connection, Pace, SETTINGS_MAX, STOP_PING};
-use crate::frame::{self, Head, Reason};
+use super::{CONNECTION_WINDOW, Clock, Connection, SETTINGS_MAX, STOP_PING, Slowness};
+use crate::frame::{self, Prefix, Reason};
 use crate::hpack::{self, Field, FieldsError};
 use crate::inflow::Inflow;
 use crate::request::{Target, check_regular, parse_timeout};
@@ -44,16 +44,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     pub(super) fn receive(&mut self) -> Result<(), Error> {
         while self.work_bytes_left > 0
             && self.quota.may_read()
-            && let Some(head) = Head::parse(&self.input)
+            && let Some(prefix) = Prefix::parse(&self.input)
         {
-            let result = if head.len > frame::PAYLOAD_BYTES_MAX {
+            let result = if prefix.len > frame::PAYLOAD_BYTES_MAX {
                 Err(wrong_length())
-            } else if self.input.len() < frame::HEAD_BYTES + head.len {
+            } else if self.input.len() < frame::PREFIX_BYTES + prefix.len {
                 break;
             } else {
-                self.input.advance(frame::HEAD_BYTES);
-                let payload = self.input.split_to(head.len);
-                self.process(head, payload)
+                self.input.advance(frame::PREFIX_BYTES);
+                let payload = self.input.split_to(prefix.len);
+                self.process(prefix, payload)
             };
             match result {
                 Ok(()) => {}
@@ -66,66 +66,68 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         Ok(())
     }
 
-    fn process(&mut self, head: Head, mut payload: BytesMut) -> Result<(), Violation> {
+    fn process(&mut self, prefix: Prefix, mut payload: BytesMut) -> Result<(), Violation> {
         let is_expected = match &self.unfinished {
-            Some((first, _)) => head.kind == frame::CONTINUATION && head.stream == first.stream,
+            Some((first, _)) => prefix.kind == frame::CONTINUATION && prefix.stream == first.stream,
             // The first frame of a client must have its settings.
             None if self.settings_left == SETTINGS_MAX => {
-                head.kind == frame::SETTINGS && !head.has(frame::ACK)
+                prefix.kind == frame::SETTINGS && !prefix.has(frame::ACK)
             }
-            None => head.kind != frame::CONTINUATION,
+            None => prefix.kind != frame::CONTINUATION,
         };
-        let has_stream = match head.kind {
-            frame::SETTINGS | frame::PING | frame::GOAWAY => head.stream == 0,
-            frame::DATA | frame::HEADERS | frame::PRIORITY | frame::RST_STREAM => head.stream != 0,
+        let has_stream = match prefix.kind {
+            frame::SETTINGS | frame::PING | frame::GOAWAY => prefix.stream == 0,
+            frame::DATA | frame::HEADERS | frame::PRIORITY | frame::RST_STREAM => {
+                prefix.stream != 0
+            }
             _ => true,
         };
         if !is_expected || !has_stream {
             return Err(protocol("a frame in the wrong place"));
         }
-        match head.kind {
-            frame::DATA => self.data(head, payload),
+        match prefix.kind {
+            frame::DATA => self.data(prefix, payload),
             frame::HEADERS => {
-                remove_padding(head, &mut payload)?;
-                if head.has(frame::HAS_PRIORITY) {
+                remove_padding(prefix, &mut payload)?;
+                if prefix.has(frame::HAS_PRIORITY) {
                     if payload.len() < 5 {
                         return Err(wrong_length());
                     }
-                    check_priority(head, &payload.split_to(5))?;
+                    check_priority(prefix, &payload.split_to(5))?;
                 }
-                self.block(head, payload)
+                self.block(prefix, payload)
             }
             frame::CONTINUATION => {
                 let Some((first, mut block)) = self.unfinished.take() else {
                     return Err(protocol("a frame in the wrong place"));
                 };
-                let is_useless = payload.is_empty() && !head.has(frame::END_HEADERS);
+                let is_useless = payload.is_empty() && !prefix.has(frame::END_HEADERS);
                 if is_useless || block.len() + payload.len() > hpack::LIST_BYTES_MAX {
                     let what = "too many header fields";
                     return Err(Violation::Connection(Reason::EnhanceYourCalm, what));
                 }
                 block.extend_from_slice(&payload);
-                let flags = first.flags | (head.flags & frame::END_HEADERS);
-                self.block(Head { flags, ..first }, block)
+                let flags = first.flags | (prefix.flags & frame::END_HEADERS);
+                self.block(Prefix { flags, ..first }, block)
             }
             frame::PRIORITY => match payload.len() {
-                5 => check_priority(head, &payload),
-                _ => Err(Violation::Stream(head.stream, Reason::FrameSize)),
+                5 => check_priority(prefix, &payload),
+                _ => Err(Violation::Stream(prefix.stream, Reason::FrameSize)),
             },
             frame::RST_STREAM => {
                 if payload.len() != 4 {
                     return Err(wrong_length());
                 }
-                self.check_not_idle(head.stream)?;
-                self.cancel(head.stream);
+                self.check_not_idle(prefix.stream)?;
+                self.cancel(prefix.stream);
                 Ok(())
             }
-            frame::SETTINGS => self.settings(head, payload),
+            frame::SETTINGS => self.settings(prefix, payload),
             frame::PING => {
                 if payload.len() != 8 {
                     return Err(wrong_length());
                 }
-                if !head.has(frame::ACK) {
+                if !prefix.has(frame::ACK) {
                     self.pings.receive(&payload, self.clock.is_some(), &mut self.output.frames);
                 } else if self.is_stopping
                     && self.last_accepted.is_none()
@@ -135,7 +137,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                 }
                 Ok(())
             }
-            frame::WINDOW_UPDATE => self.window_update(head.stream, payload),
+            frame::WINDOW_UPDATE => self.window_update(prefix.stream, payload),
             frame::PUSH_PROMISE => Err(protocol("a promise, which only servers may send")),
             // GOAWAY: the client closes the connection. Frames of unknown kinds are ignored.
             _ => Ok(()),
@@ -151,9 +153,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     }
 
     /// Processes header fields once they are complete.
-    fn block(&mut self, head: Head, block: BytesMut) -> Result<(), Violation> {
-        if !head.has(frame::END_HEADERS) {
-            self.unfinished = Some((head, block));
+    fn block(&mut self, prefix: Prefix, block: BytesMut) -> Result<(), Violation> {
+        if !prefix.has(frame::END_HEADERS) {
+            self.unfinished = Some((prefix, block));
             return Ok(());
         }
         self.clock.iter_mut().for_each(Clock::end_head);
@@ -162,7 +164,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         let result = match self.decoder.decode(&block, &mut fields) {
             Ok(bytes) => {
                 self.work_bytes_left = self.work_bytes_left.saturating_sub(bytes);
-                self.open(head, &fields, bytes + fields.len() * FIELD_BYTES)
+                self.open(prefix, &fields, bytes + fields.len() * FIELD_BYTES)
             }
             Err(FieldsError::Invalid) => {
                 Err(Violation::Connection(Reason::Compression, "invalid header fields"))
@@ -176,15 +178,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     }
 
     /// Opens a stream for a request. On an open stream, the fields are trailers.
-    fn open(&mut self, head: Head, fields: &[Field], field_bytes: usize) -> Result<(), Violation> {
-        let id = head.stream;
+    fn open(
+        &mut self,
+        prefix: Prefix,
+        fields: &[Field],
+        field_bytes: usize,
+    ) -> Result<(), Violation> {
+        let id = prefix.stream;
         let malformed = || Violation::Stream(id, Reason::Protocol);
         if let Some(stream) = self.streams.get(&id) {
             if matches!(stream.request, Incoming::Over) {
                 return Err(Violation::Stream(id, Reason::StreamClosed));
             }
             let are_valid = fields.iter().all(|it| check_regular(&it.name, &it.value).is_some());
-            if !head.has(frame::END_STREAM) || !are_valid {
+            if !prefix.has(frame::END_STREAM) || !are_valid {
                 return Err(malformed());
             }
             return self.end_request(id, Incoming::Over);
@@ -216,7 +223,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                         Some(_) => (DEADLINE_EXCEEDED, "context deadline exceeded"),
                         None => (INTERNAL, "malformed grpc-timeout"),
                     };
-                    self.refuse(head, code, text);
+                    self.refuse(prefix, code, text);
                     return Ok(());
                 }
             }
@@ -253,30 +260,30 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             deadline,
             is_subscription: answer.is_some(),
             is_endless: false,
-            pace: Pace::default(),
+            slowness: Slowness::default(),
         };
         self.streams.insert(id, stream);
         if let Some(answer) = answer {
             self.wait_for_piece(id, answer);
         }
-        if head.has(frame::END_STREAM) { self.end_request(id, Incoming::Over) } else { Ok(()) }
+        if prefix.has(frame::END_STREAM) { self.end_request(id, Incoming::Over) } else { Ok(()) }
     }
 
-    fn data(&mut self, head: Head, mut payload: BytesMut) -> Result<(), Violation> {
-        self.received_bytes += head.len;
+    fn data(&mut self, prefix: Prefix, mut payload: BytesMut) -> Result<(), Violation> {
+        self.received_bytes += prefix.len;
         if self.received_bytes >= CONNECTION_WINDOW / 2 {
             let received_bytes = std::mem::take(&mut self.received_bytes);
             self.write_window(0, received_bytes);
         }
-        remove_padding(head, &mut payload)?;
-        self.add_to_request(head, &payload)
+        remove_padding(prefix, &mut payload)?;
+        self.add_to_request(prefix, &payload)
     }
 
-    fn settings(&mut self, head: Head, mut payload: BytesMut) -> Result<(), Violation> {
-        if !payload.len().is_multiple_of(6) || (head.has(frame::ACK) && !payload.is_empty()) {
+    fn settings(&mut self, prefix: Prefix, mut payload: BytesMut) -> Result<(), Violation> {
+        if !payload.len().is_multiple_of(6) || (prefix.has(frame::ACK) && !payload.is_empty()) {
             return Err(wrong_length());
         }
-        if head.has(frame::ACK) {
+        if prefix.has(frame::ACK) {
             return Ok(());
         }
         // Some clients adapt their windows for as long as the connection lives.
@@ -311,7 +318,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             let streams = self.streams.iter_mut();
             self.queue.extend(streams.filter_map(|(id, it)| it.enqueue().then_some(*id)));
         }
-        Head { len: 0, flags: frame::ACK, ..head }.write(&mut self.output.frames);
+        Prefix { len: 0, flags: frame::ACK, ..prefix }.write(&mut self.output.frames);
         Ok(())
     }
 
@@ -347,8 +354,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
 }
 
 /// Removes the padding of a DATA or HEADERS frame.
-fn remove_padding(head: Head, payload: &mut BytesMut) -> Result<(), Violation> {
-    if !head.has(frame::PADDED) {
+fn remove_padding(prefix: Prefix, payload: &mut BytesMut) -> Result<(), Violation> {
+    if !prefix.has(frame::PADDED) {
         return Ok(());
     }
     let padding = payload.first().map(|padding| usize::from(*padding));
@@ -360,8 +367,8 @@ fn remove_padding(head: Head, payload: &mut BytesMut) -> Result<(), Violation> {
 }
 
 /// Checks the priority of a stream, which is not used.
-fn check_priority(head: Head, mut priority: &[u8]) -> Result<(), Violation> {
-    if priority.get_u32() & 0x7fff_ffff == head.stream {
+fn check_priority(prefix: Prefix, mut priority: &[u8]) -> Result<(), Violation> {
+    if priority.get_u32() & 0x7fff_ffff == prefix.stream {
         return Err(protocol("a stream that depends on itself"));
     }
     Ok(())

@@ -2,8 +2,10 @@
 
 use super::output::LENT_BYTES_MIN;
 use super::receive::CALL_BYTES;
-use super::{Connection, ENDED_EARLY_MAX, OUTPUT_BYTES_KEPT, OUTPUT_BYTES_MAX, Pace, STOP_PING};
-use crate::frame::{self, Head, Reason};
+use super::{
+    Connection, ENDED_EARLY_MAX, OUTPUT_BYTES_KEPT, OUTPUT_BYTES_MAX, STOP_PING, Slowness,
+};
+use crate::frame::{self, Prefix, Reason};
 use crate::hpack::{NO_TABLE, write_field};
 use crate::stream::{Answer, Incoming, Next, NextPiece, Piece, Stream};
 use crate::{Download, Handler, Reply, Subscription};
@@ -70,7 +72,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                     && let Some(streams_max) = self.stream_limit.add_subscription()
                 {
                     let frames = &mut self.output.frames;
-                    Head { len: 6, kind: frame::SETTINGS, flags: 0, stream: 0 }.write(frames);
+                    Prefix { len: 6, kind: frame::SETTINGS, flags: 0, stream: 0 }.write(frames);
                     // SETTINGS_MAX_CONCURRENT_STREAMS
                     frames.put_u16(3);
                     frames.put_u32(streams_max);
@@ -96,7 +98,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                 self.finish(id);
             }
             Piece::End => {
-                Head { len: 0, kind: frame::DATA, flags: frame::END_STREAM, stream: id }
+                Prefix { len: 0, kind: frame::DATA, flags: frame::END_STREAM, stream: id }
                     .write(&mut self.output.frames);
                 self.finish(id);
             }
@@ -134,10 +136,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                         .unsent
                         .set(&mut stream.unsent_bytes, data_bytes.min(COUNTED_BYTES_MAX));
                 }
-                stream.pace.add(data_bytes - stream.data.len());
+                stream.slowness.add(data_bytes - stream.data.len());
                 return;
             }
-            Head { len, kind: frame::DATA, flags: 0, stream: id }.write(&mut self.output.frames);
+            Prefix { len, kind: frame::DATA, flags: 0, stream: id }.write(&mut self.output.frames);
             let payload = stream.data.split_to(len);
             if len >= LENT_BYTES_MIN && !self.is_socket_full && self.socket.is_write_vectored() {
                 self.output.lend(payload);
@@ -158,7 +160,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         }
         if stream.unsent_bytes > 0 {
             self.account.unsent.set(&mut stream.unsent_bytes, 0);
-            stream.pace = Pace::default();
+            stream.slowness = Slowness::default();
         }
         match std::mem::replace(&mut stream.next, Next::Nothing) {
             Next::Success => {
@@ -180,7 +182,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     }
 
     /// Answers a request with an error of gRPC, without the handler.
-    pub(super) fn refuse(&mut self, request: Head, code: &str, text: &str) {
+    pub(super) fn refuse(&mut self, request: Prefix, code: &str, text: &str) {
         let mut fields = BytesMut::from(CALL_HEAD);
         write_field(&mut fields, b"grpc-status", code.as_bytes());
         write_field(&mut fields, b"grpc-message", text.as_bytes());
@@ -254,15 +256,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     /// The answer to the PING arrives after all requests that were on their way. Then the final GOAWAY follows.
     pub(super) fn announce_stop(&mut self) {
         self.is_stopping = true;
-        Head { len: 8, kind: frame::GOAWAY, flags: 0, stream: 0 }.write(&mut self.output.frames);
+        Prefix { len: 8, kind: frame::GOAWAY, flags: 0, stream: 0 }.write(&mut self.output.frames);
         self.output.frames.put_i32(i32::MAX);
         self.output.frames.put_u32(Reason::NoError as u32);
-        Head { len: 8, kind: frame::PING, flags: 0, stream: 0 }.write(&mut self.output.frames);
+        Prefix { len: 8, kind: frame::PING, flags: 0, stream: 0 }.write(&mut self.output.frames);
         self.output.frames.put_slice(STOP_PING);
     }
 
     pub(super) fn write_go_away(&mut self, reason: Reason) {
-        Head { len: 8, kind: frame::GOAWAY, flags: 0, stream: 0 }.write(&mut self.output.frames);
+        Prefix { len: 8, kind: frame::GOAWAY, flags: 0, stream: 0 }.write(&mut self.output.frames);
         self.output.frames.put_u32(*self.last_accepted.get_or_insert(self.last_stream));
         self.output.frames.put_u32(reason as u32);
     }

@@ -56,7 +56,7 @@ pub(crate) struct Visible {
 
 impl Latest {
     /// Returns the pair without its value.
-    pub(crate) fn head(self, key: Bytes) -> KeyValue {
+    pub(crate) fn without_value(self, key: Bytes) -> KeyValue {
         let Self { create_revision, mod_revision, version, lease } = self;
         KeyValue { key, create_revision, mod_revision, version, value: Bytes::new(), lease }
     }

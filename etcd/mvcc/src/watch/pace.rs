@@ -20,7 +20,7 @@ pub(super) const fn is_far(from: i64, current: i64) -> bool {
 
 /// Decides how much history a watch stream reads, and when the stream pauses.
 #[derive(Debug, Default)]
-pub(super) struct Pace {
+pub(super) struct CatchUpPace {
     /// The revision of the store at the last step.
     revision: AtomicI64,
     /// How many revisions the stream must read before it may pause.
@@ -48,7 +48,7 @@ impl Step {
     }
 }
 
-impl Pace {
+impl CatchUpPace {
     /// Plans a step that begins at the revision `from`. The store is at the revision `current`.
     pub(super) fn begin(&self, from: i64, current: i64) -> Step {
         // Without the upper limit, the first step would count the whole history as newly written.
@@ -79,7 +79,7 @@ mod tests {
 
     /// Returns how often a watch pauses if `written` revisions arrive in each pause, and a response has at most `size`.
     fn pauses(behind: i64, written: i64, size: i64) -> u32 {
-        let (pace, mut from, mut current, mut pauses) = (Pace::default(), 1, behind, 0);
+        let (pace, mut from, mut current, mut pauses) = (CatchUpPace::default(), 1, behind, 0);
         while from <= current && pauses < 10_000 {
             let step = pace.begin(from, current);
             from = step.end().min(from + size);

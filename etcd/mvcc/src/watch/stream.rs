@@ -1,6 +1,6 @@
 //! The stream of watches of one client.
 
-use super::pace::Pace;
+use super::pace::CatchUpPace;
 use crate::error::{Error, unless_missed};
 use crate::hub::queue::{
     Change, Client, LeavesOut, NO_WATCH, Popped, Position, Progress, Queue, RESPONSE_BYTES, Watch,
@@ -29,14 +29,14 @@ use std::task::{Context, Poll, Waker};
 pub struct WatchStream {
     pub(super) store: Store,
     pub(super) queue: Arc<Queue>,
-    pub(super) pace: Pace,
+    pub(super) pace: CatchUpPace,
 }
 
 impl Store {
     /// Creates a stream of watches.
     #[must_use]
     pub fn watch_stream(&self) -> WatchStream {
-        WatchStream { store: self.clone(), queue: Arc::default(), pace: Pace::default() }
+        WatchStream { store: self.clone(), queue: Arc::default(), pace: CatchUpPace::default() }
     }
 }
 

@@ -25,8 +25,8 @@ fn row(cells: &[&str]) -> String {
 }
 
 fn table(title: &str, columns: &[&str], rows: impl Iterator<Item = String>) -> String {
-    let (head, rule) = (row(columns), "|---".repeat(columns.len()));
-    format!("\n## {title}\n\n{head}{rule}|\n{}", rows.collect::<String>())
+    let (first_row, rule) = (row(columns), "|---".repeat(columns.len()));
+    format!("\n## {title}\n\n{first_row}{rule}|\n{}", rows.collect::<String>())
 }
 
 fn honoured_row(arg: &Arg) -> String {

@@ -25,17 +25,17 @@ struct Contents {
 
 /// Returns the contents of a snapshot's file in three parts. The second is the data, which may be too long to copy.
 pub(super) fn encode(snapshot: &Snapshot) -> [Bytes; 3] {
-    let (mut head, mut data_head) = (Vec::new(), Vec::new());
+    let (mut prefix, mut data_prefix) = (Vec::new(), Vec::new());
     if let Some(data) = &snapshot.data {
-        begin_field(1, data.len(), &mut data_head);
+        begin_field(1, data.len(), &mut data_prefix);
     }
     let data = snapshot.data.clone().unwrap_or_default();
     let tail = Snapshot { data: None, metadata: snapshot.metadata.clone() }.encode(Dialect::V3_6);
-    let parts = [&data_head[..], &data, &tail];
-    uint32::encode(1, &parts.into_iter().fold(0, crc32c::crc32c_append), &mut head);
-    begin_field(2, parts.iter().map(|part| part.len()).sum(), &mut head);
-    head.extend(data_head);
-    [head.into(), data, tail.into()]
+    let parts = [&data_prefix[..], &data, &tail];
+    uint32::encode(1, &parts.into_iter().fold(0, crc32c::crc32c_append), &mut prefix);
+    begin_field(2, parts.iter().map(|part| part.len()).sum(), &mut prefix);
+    prefix.extend(data_prefix);
+    [prefix.into(), data, tail.into()]
 }
 
 fn begin_field(tag: u32, length: usize, out: &mut Vec<u8>) {

@@ -72,10 +72,10 @@ impl<'a> Reader<'a> {
 
     #[inline]
     fn take<const N: usize>(&mut self) -> Result<[u8; N]> {
-        let (head, rest) =
+        let (taken, rest) =
             self.bytes.split_first_chunk().ok_or_else(|| Error::custom(TRUNCATED))?;
         self.bytes = rest;
-        Ok(*head)
+        Ok(*taken)
     }
 
     /// Takes the next tag if it is `tag`.

@@ -1,7 +1,7 @@
 //! Clients that do anything in any order.
 
 use super::client::{Client, MIB, Server, message};
-use crate::frame::{self, Head};
+use crate::frame::{self, Prefix};
 use bytes::BufMut;
 use proptest::prelude::*;
 
@@ -23,7 +23,7 @@ async fn run(steps: Vec<(u8, u32, usize, bool)>) {
             2..5 => {
                 let sent = 5 + len.min(16_000);
                 let flags = if action == 2 { frame::END_STREAM } else { 0 };
-                Head { len: sent, kind: frame::DATA, flags, stream }.write(&mut client.output);
+                Prefix { len: sent, kind: frame::DATA, flags, stream }.write(&mut client.output);
                 client.output.put_u8(flag.into());
                 client.output.put_uint(len as u64, 4);
                 client.output.put_bytes(0, sent - 5);

@@ -1,6 +1,6 @@
 //! A client of gRPC that a test controls frame by frame, and a handler for it. Both need a paused clock.
 
-use crate::frame::{self, Head};
+use crate::frame::{self, Prefix};
 use crate::hpack::write_field;
 use crate::{BodyError, Error, Field, Handler, Limits, PREFACE, Reason, Reply, RequestBody};
 use crate::{Download, Resource, Subscription, serve_within};
@@ -196,7 +196,7 @@ impl Client {
     }
 
     pub(super) fn set(&mut self, setting: u16, value: u32) {
-        Head { len: 6, kind: frame::SETTINGS, flags: 0, stream: 0 }.write(&mut self.output);
+        Prefix { len: 6, kind: frame::SETTINGS, flags: 0, stream: 0 }.write(&mut self.output);
         self.output.put_u16(setting);
         self.output.put_u32(value);
     }
@@ -270,7 +270,7 @@ impl Client {
             }
             let len = data.len().min(window).min(frame::PAYLOAD_BYTES_MAX);
             let flags = if *is_last && len == data.len() { frame::END_STREAM } else { 0 };
-            Head { len, kind: frame::DATA, flags, stream }.write(&mut self.output);
+            Prefix { len, kind: frame::DATA, flags, stream }.write(&mut self.output);
             self.output.put_slice(&data.split_to(len));
             *credit -= i64::try_from(len).unwrap();
             self.window -= i64::try_from(len).unwrap();
@@ -286,26 +286,26 @@ impl Client {
         self.input.reserve(64 << 10);
         // The paused clock moves only when the server has nothing to do.
         let read = timeout(Duration::from_millis(1), self.socket.read_buf(&mut self.input)).await;
-        while let Some(head) = Head::parse(&self.input)
-            && self.input.len() >= frame::HEAD_BYTES + head.len
+        while let Some(prefix) = Prefix::parse(&self.input)
+            && self.input.len() >= frame::PREFIX_BYTES + prefix.len
         {
-            self.input.advance(frame::HEAD_BYTES);
-            let payload = self.input.split_to(head.len);
-            self.process(head, &payload);
+            self.input.advance(frame::PREFIX_BYTES);
+            let payload = self.input.split_to(prefix.len);
+            self.process(prefix, &payload);
         }
         matches!(read, Ok(Ok(1..)))
     }
 
-    fn process(&mut self, head: Head, mut payload: &[u8]) {
-        match head.kind {
-            frame::DATA => *self.received_bytes.entry(head.stream).or_default() += head.len,
+    fn process(&mut self, prefix: Prefix, mut payload: &[u8]) {
+        match prefix.kind {
+            frame::DATA => *self.received_bytes.entry(prefix.stream).or_default() += prefix.len,
             frame::HEADERS => {
                 self.blocks.push(Bytes::copy_from_slice(payload));
-                self.answered.extend(head.has(frame::END_STREAM).then_some(head.stream));
+                self.answered.extend(prefix.has(frame::END_STREAM).then_some(prefix.stream));
             }
             frame::RST_STREAM => {
-                self.resets.entry(head.stream).or_insert_with(|| payload.get_u32());
-                self.uploads.remove(&head.stream);
+                self.resets.entry(prefix.stream).or_insert_with(|| payload.get_u32());
+                self.uploads.remove(&prefix.stream);
             }
             frame::SETTINGS => {
                 while payload.has_remaining() {
@@ -317,13 +317,15 @@ impl Client {
             frame::PING => {
                 self.pings += 1;
                 if self.answers_pings {
-                    Head { flags: frame::ACK, ..head }.write(&mut self.output);
+                    Prefix { flags: frame::ACK, ..prefix }.write(&mut self.output);
                     self.output.put_slice(payload);
                 }
             }
-            frame::WINDOW_UPDATE if head.stream == 0 => self.window += i64::from(payload.get_u32()),
+            frame::WINDOW_UPDATE if prefix.stream == 0 => {
+                self.window += i64::from(payload.get_u32())
+            }
             frame::WINDOW_UPDATE => {
-                *self.credits.entry(head.stream).or_default() += i64::from(payload.get_u32());
+                *self.credits.entry(prefix.stream).or_default() += i64::from(payload.get_u32());
             }
             _ => {}
         }

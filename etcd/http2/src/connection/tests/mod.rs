@@ -200,7 +200,8 @@ async fn a_canceled_request_is_dropped() {
     for (stream, path) in [(1, "/wait"), (3, "/stream")] {
         write_head(&mut output, stream, path);
         if path == "/wait" {
-            Head { len: 0, kind: frame::DATA, flags: frame::END_STREAM, stream }.write(&mut output);
+            Prefix { len: 0, kind: frame::DATA, flags: frame::END_STREAM, stream }
+                .write(&mut output);
         }
         client.write_all(&output).await.unwrap();
         wait_until(|| Arc::strong_count(&echo.running) > idle).await;
@@ -222,7 +223,7 @@ fn write_head(out: &mut BytesMut, stream: u32, path: &str) {
 }
 
 fn settings(out: &mut BytesMut) {
-    Head { len: 0, kind: frame::SETTINGS, flags: 0, stream: 0 }.write(out);
+    Prefix { len: 0, kind: frame::SETTINGS, flags: 0, stream: 0 }.write(out);
 }
 
 /// Sends `input`, and returns why the connection ended.
@@ -245,13 +246,13 @@ async fn floods_end_the_connection() {
     (0..=SETTINGS_MAX).for_each(|_| settings(&mut changes));
     let mut fields = BytesMut::new();
     settings(&mut fields);
-    Head { len: 0, kind: frame::HEADERS, flags: 0, stream: 1 }.write(&mut fields);
+    Prefix { len: 0, kind: frame::HEADERS, flags: 0, stream: 1 }.write(&mut fields);
     let mut empty = fields.clone();
     for _ in 0..5 {
-        Head { len: 16_000, kind: frame::CONTINUATION, flags: 0, stream: 1 }.write(&mut fields);
+        Prefix { len: 16_000, kind: frame::CONTINUATION, flags: 0, stream: 1 }.write(&mut fields);
         fields.put_bytes(0, 16_000);
     }
-    Head { len: 0, kind: frame::CONTINUATION, flags: 0, stream: 1 }.write(&mut empty);
+    Prefix { len: 0, kind: frame::CONTINUATION, flags: 0, stream: 1 }.write(&mut empty);
     for input in [changes, fields, empty] {
         assert_eq!(reason(input).await, Some(Reason::EnhanceYourCalm));
     }
@@ -267,7 +268,7 @@ async fn a_client_that_does_not_read_gets_few_answers() {
     for number in 0..1024 {
         let stream = 2 * number + 1;
         write_head(&mut input, stream, "/large");
-        Head { len: 0, kind: frame::DATA, flags: frame::END_STREAM, stream }.write(&mut input);
+        Prefix { len: 0, kind: frame::DATA, flags: frame::END_STREAM, stream }.write(&mut input);
     }
     client.write_all(&input).await.unwrap();
     let answers = || echo.large_answers.load(Ordering::Relaxed);

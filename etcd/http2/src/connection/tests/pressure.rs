@@ -2,7 +2,7 @@
 
 use super::client::{Client, MIB, Server, message};
 use crate::Resource;
-use crate::frame::{self, Head};
+use crate::frame::{self, Prefix};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -101,7 +101,7 @@ async fn a_frozen_client_loses_only_what_others_need() {
 async fn the_first_settings_have_2_minutes_and_header_fields_any_time() {
     let server = relaxed();
     let (silent, mut unfinished) = (Client::new(&server), Client::new(&server));
-    Head { len: 0, kind: frame::HEADERS, flags: 0, stream: 1 }.write(&mut unfinished.output);
+    Prefix { len: 0, kind: frame::HEADERS, flags: 0, stream: 1 }.write(&mut unfinished.output);
     unfinished.wait(115).await;
     assert!(!silent.server.is_finished());
     unfinished.wait(1000).await;

@@ -3,7 +3,7 @@
 use super::client::{Client, MIB, Server, message};
 use crate::Reason;
 use crate::connection::pings::{PROBE, PROBED_BYTES};
-use crate::frame::{self, Head};
+use crate::frame::{self, Prefix};
 use crate::request::parse_timeout;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -150,7 +150,7 @@ async fn zero_turns_pings_off() {
 async fn missing_settings_or_fields_end_the_connection() {
     let server = Server::default();
     let (silent, mut unfinished) = (Client::new(&server), Client::new(&server));
-    Head { len: 0, kind: frame::HEADERS, flags: 0, stream: 1 }.write(&mut unfinished.output);
+    Prefix { len: 0, kind: frame::HEADERS, flags: 0, stream: 1 }.write(&mut unfinished.output);
     unfinished.wait(31).await;
     assert!(silent.server.is_finished() && unfinished.server.is_finished());
 }
@@ -160,7 +160,7 @@ async fn a_probe_of_the_bandwidth_waits_for_data_another_ping_or_a_tick() {
     let mut client = Client::new(&Server::default());
     client.answers_pings = false;
     let ping = async |client: &mut Client, payload: [u8; 8]| {
-        Head { len: 8, kind: frame::PING, flags: 0, stream: 0 }.write(&mut client.output);
+        Prefix { len: 8, kind: frame::PING, flags: 0, stream: 0 }.write(&mut client.output);
         client.output.extend_from_slice(&payload);
         client.settle().await;
         client.pings

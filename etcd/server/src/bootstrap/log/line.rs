@@ -24,10 +24,11 @@ impl Line {
         let text = match format {
             LogFormat::Json => {
                 let (caller, message) = (Value::from(caller), Value::from(message));
-                let head = format!(r#""level":"{level}","ts":"{time:.6}","caller":{caller}"#);
+                let first_fields =
+                    format!(r#""level":"{level}","ts":"{time:.6}","caller":{caller}"#);
                 let others: String =
                     others.iter().map(|(name, value)| format!(",{name}:{value}")).collect();
-                format!("{{{head},\"msg\":{message}{others}}}\n")
+                format!("{{{first_fields},\"msg\":{message}{others}}}\n")
             }
             LogFormat::Console => {
                 let others: Vec<_> =
