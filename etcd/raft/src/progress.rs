@@ -138,7 +138,9 @@ impl Progress {
         true
     }
 
-    /// Returns whether the refused append is older than all appends in flight. `rejected` is the index before its entries.
+    /// Returns whether the refusal matches no append in flight.
+    ///
+    /// `rejected` is the index before the refused entries.
     pub(crate) fn is_old_refusal(&self, rejected: u64) -> bool {
         self.state == ProgressState::Replicate
             && rejected != self.next - 1
