@@ -3,9 +3,6 @@
 //! One thread does all the work of a transport: it reads a stream, passes the messages to the raft, and
 //! writes the answers. No message waits for another thread to wake up. `docs/design.md` has the reasons.
 //!
-//! On Linux with 2 cores, a round trip of 64 B takes about 20 µs. It takes 32 µs with two workers, 19 µs with
-//! io_uring, 17.5 µs with plain epoll, and 16 µs with a blocking thread for each socket.
-//!
 //! The driver knows no transport. `tasks.rs` starts the tasks, on this runtime or another one.
 
 use std::io;

@@ -84,7 +84,7 @@ pub struct NodeConfig {
     pub pool: Pool,
     /// Whether stream readers busy-poll before they sleep. By default they sleep at once.
     ///
-    /// [`Polling::Adaptive`] makes a commit about 50 µs faster, and may keep one core busy.
+    /// [`Polling::Adaptive`] saves the time to wake the thread, and may keep one core busy.
     pub polling: Polling,
     /// The runtime of the clients, if they are not on the member's thread. None by default.
     ///

@@ -1,6 +1,6 @@
 //! Deleting the keys of a large lease without blocking other writes.
 //!
-//! Changing the index takes about 1 µs for each key, so a large lease would block the store for too
+//! Changing the index takes time for each key, so a large lease would block the store for too
 //! long. Its keys are deleted with a single entry instead: *all keys of lease L are deleted at
 //! revision R*. From then on, reads take the versions that are attached to L, and older than R, for
 //! deleted. The index is changed later, in small steps, or when a key is written again. The next

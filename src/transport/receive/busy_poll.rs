@@ -1,6 +1,6 @@
 //! Decides whether a reader without data polls the socket again at once, or sleeps.
 //!
-//! Waking a thread on a sleeping core takes up to 50 µs. Busy-polling saves that time if the next bytes arrive
+//! Waking a thread on a sleeping core takes time. Busy-polling saves that time if the next bytes arrive
 //! soon, and is a waste otherwise.
 //!
 //! [`Polling::Adaptive`] predicts this from the previous gaps between reads. The reader starts to poll after a

@@ -3,9 +3,9 @@
 //! A short range is read at once if it is in memory. Any other is read on other threads. A range that is too
 //! long for its budget, or has large values, is read while it is sent.
 //!
-//! Reading 100 MB on a thread that serves clients would delay its other requests by 500 ms.
-//! Streaming a range of small values takes two to four times as long as reading it into memory.
-//! The member must read a streamed range twice, because gRPC sends the total length first.
+//! A long read on a thread that serves clients would delay all other requests of that thread.
+//! Streaming is slower than reading into memory. The member must read a streamed range twice, because gRPC
+//! sends the total length first.
 
 use super::encode::Prepared;
 use super::read_ahead::read_ahead;
