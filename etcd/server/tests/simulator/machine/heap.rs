@@ -97,14 +97,14 @@ fn hand_out(block: usize, bytes: usize) -> *mut u8 {
 unsafe impl GlobalAlloc for Heap {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         if !is_simulated() {
-            // SAFETY: The contract is the same.
+            // SAFETY: The caller upholds the contract of `alloc`.
             return unsafe { System.alloc(layout) };
         }
         scheduler::step();
         let (free, bytes) = (&self.free[power(layout)], 1 << power(layout));
         let mut block = free.load(Relaxed);
         if block != 0 {
-            // SAFETY: `dealloc` has written this address.
+            // SAFETY: The block is free, so `dealloc` has written the address of the next one into it.
             free.store(unsafe { *(block as *const usize) }, Relaxed);
             return hand_out(block, layout.size());
         }
@@ -119,7 +119,7 @@ unsafe impl GlobalAlloc for Heap {
     /// A thread that has just left the simulation runs beside the others, so its blocks are never used again.
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         if !ADDRESSES.contains(&(block as usize)) {
-            // SAFETY: The block is from there.
+            // SAFETY: A block outside `ADDRESSES` comes from `System`, and the caller passes its layout.
             unsafe { System.dealloc(block, layout) };
         } else if is_simulated() {
             USED[usize::from(owner_of(block as usize).load(Relaxed))]

@@ -21,6 +21,7 @@ use std::time::Duration;
 /// Defines a function of the C library. Its body runs on simulated threads, and may call the `original`.
 macro_rules! replace {
     ($(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty = |$original:ident| $body:block)*) => {$(
+        // SAFETY: The symbol replaces that of the C library, and takes the same arguments.
         #[unsafe(no_mangle)]
         unsafe extern "C" fn $name($($argument: $type),*) -> $result {
             // A `OnceLock` would call `syscall` itself.
@@ -219,7 +220,7 @@ pub(crate) fn confine(worker: usize, seconds_max: u32) {
     // SAFETY: The set has this size.
     unsafe { libc::sched_setaffinity(0, size_of_val(&set), set.as_ptr().cast()) };
     // With this policy, a woken thread lets the one that has woken it go to sleep first.
-    // SAFETY: The parameter is valid.
+    // SAFETY: The pointer refers to a `sched_param`, which outlives the call.
     unsafe {
         libc::sched_setscheduler(0, libc::SCHED_BATCH, &libc::sched_param { sched_priority: 0 })
     };
