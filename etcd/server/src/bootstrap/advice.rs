@@ -2,6 +2,7 @@
 //!
 //! Replacing a member destroys its data. So only damage gets that advice.
 
+use super::remains::Remains;
 use raftwire_consensus::{NodeError, OtherVoter};
 use raftwire_storage::snap::SnapError;
 use raftwire_storage::wal::WalError;
@@ -21,12 +22,13 @@ const CONFLICT: &str = "This member has committed entries that the others lack, 
 
 /// Returns the error as one text with its advice. `is_alone` says whether the cluster has no other
 /// voter, if that is known.
-pub(super) fn with_advice(error: &NodeError, is_alone: Option<bool>) -> String {
+pub(super) fn with_advice(error: &NodeError, is_alone: Option<bool>, remains: Remains) -> String {
     if let NodeError::State(error) = error
         && error.get_ref().is_some_and(|cause| cause.is::<OtherVoter>())
     {
         return format!("{error}. {OTHER_VOTER}");
     }
+    let has_database = matches!(remains, Remains::IntactDatabase | Remains::UncheckedDatabase);
     let advice = match cause(error) {
         None if matches!(error, NodeError::Conflict { .. }) => CONFLICT,
         // All members have this entry, so a new member would end too.
@@ -41,7 +43,12 @@ pub(super) fn with_advice(error: &NodeError, is_alone: Option<bool>) -> String {
                 .to_owned();
         }
         Some(ErrorKind::InvalidData) => match is_alone {
-            Some(true) if is_in_log(error) => {
+            Some(true) if remains == Remains::WholeLog => {
+                "This is the only member, and its log is complete: copy the directory, move the file \
+                member/snap/db away, and start again. The member then rebuilds the database. Only if \
+                that fails, restore a backup. See docs/damage.md"
+            }
+            Some(true) if has_database && is_in_log(error) => {
                 "This is the only member: keep the directory, and restore a backup into a new one \
                 (`etcdutl snapshot restore`). Without a recent backup, give that command the file \
                 member/snap/db and --skip-hash-check, with --name, --initial-cluster and \
@@ -74,7 +81,17 @@ pub(super) fn with_advice(error: &NodeError, is_alone: Option<bool>) -> String {
             "Keep the data directory. Check --data-dir, the disk and the limits, and start again"
         }
     };
-    format!("{error}. {advice}")
+    let warning = match remains {
+        Remains::DamagedDatabase => {
+            "The file member/snap/db is damaged too. Do not restore from it, because `etcdutl` \
+            would hide the damage. "
+        }
+        Remains::UncheckedDatabase if is_in_log(error) => {
+            "The file member/snap/db has no checksums, so damage to it would go unnoticed. "
+        }
+        _ => "",
+    };
+    format!("{error}. {warning}{advice}")
 }
 
 const fn is_in_log(error: &NodeError) -> bool {
@@ -117,7 +134,8 @@ mod tests {
         };
         for kind in [WouldBlock, PermissionDenied, StorageFull, NotADirectory, OutOfMemory, Other] {
             for is_alone in [None, Some(false), Some(true)] {
-                let text = with_advice(&NodeError::OpenState(io::Error::from(kind)), is_alone);
+                let error = NodeError::OpenState(io::Error::from(kind));
+                let text = with_advice(&error, is_alone, Remains::Unknown);
                 assert!(!text.contains("remove") && !text.contains("restore"), "{text}");
             }
         }
@@ -126,9 +144,20 @@ mod tests {
     #[test]
     fn the_only_member_is_never_to_be_removed() {
         let lost = NodeError::EntriesLost { first: 1, last: 2 };
-        let (alone, one_of_many) =
-            (with_advice(&lost, Some(true)), with_advice(&lost, Some(false)));
+        let [alone, one_of_many] =
+            [true, false].map(|is_alone| with_advice(&lost, Some(is_alone), Remains::Unknown));
         assert!(alone.contains("restore a backup") && !alone.contains("remove"), "{alone}");
         assert!(one_of_many.contains("remove this member"), "{one_of_many}");
+    }
+
+    #[test]
+    fn the_advice_for_a_lost_log_says_what_is_known_of_the_database() {
+        let lost = NodeError::EntriesLost { first: 1, last: 2 };
+        assert!(!with_advice(&lost, Some(true), Remains::Unknown).contains("--skip-hash-check"));
+        for is_alone in [None, Some(false), Some(true)] {
+            assert!(with_advice(&lost, is_alone, Remains::DamagedDatabase).contains("damaged too"));
+            let text = with_advice(&lost, is_alone, Remains::UncheckedDatabase);
+            assert!(text.contains("no checksums"), "{text}");
+        }
     }
 }

@@ -159,7 +159,7 @@ fn check_files(config: &Config, dir: &mut DataDir) -> Result<Option<Contents>, S
 
 /// Adds the advice to an error, and says if a start would try to mend the damage.
 fn explain(error: &NodeError, config: &Config, dir: &DataDir) -> String {
-    match StartError::of(error, &dir.database, dir.is_alone) {
+    match StartError::of_dir(error, dir) {
         StartError::Damaged { text, .. } if config.mends => {
             format!("{text}. But first start the member, because it may mend itself")
         }

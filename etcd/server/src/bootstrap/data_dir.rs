@@ -32,7 +32,7 @@ pub(super) const SHORT_COPY: &str = "the data directory is a copy that lacks the
 /// A data directory, and what the check has found out about it.
 #[derive(Debug)]
 pub(super) struct DataDir {
-    disk: Arc<dyn Disk>,
+    pub(super) disk: Arc<dyn Disk>,
     dir: PathBuf,
     pub(super) wal: PathBuf,
     pub(super) snap: PathBuf,
@@ -69,9 +69,9 @@ pub(super) struct Contents {
 }
 
 /// A database that was checked.
-struct Checked {
+pub(super) struct Checked {
     /// The last entry that it has.
-    index: u64,
+    pub(super) index: u64,
     members: Vec<MemberId>,
     version: Option<ClusterVersion>,
     is_from_etcd: bool,
@@ -300,7 +300,7 @@ fn lost(text: String) -> NodeError {
 }
 
 /// Checks the database in a file. Returns `None` if there is none yet.
-fn check_file(disk: &dyn Disk, path: &Path) -> io::Result<Option<Checked>> {
+pub(super) fn check_file(disk: &dyn Disk, path: &Path) -> io::Result<Option<Checked>> {
     if disk.open_to_read(path).is_err_and(|error| error.kind() == ErrorKind::NotFound) {
         return Ok(None);
     }

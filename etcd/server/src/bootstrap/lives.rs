@@ -155,7 +155,8 @@ async fn cure(
             error!(
                 cause = Sickness::FullDisk.name(),
                 "this member is sick: {cause}. The disk is full. Make room for 70 MB without touching the \
-                data directory. The member then starts again by itself"
+                data directory. {}",
+                Room::outlook(config)
             );
             config.world.observe(Incident::AwaitsRoom);
             room.wait(config)

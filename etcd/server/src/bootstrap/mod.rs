@@ -3,6 +3,7 @@
 //! ```text
 //! log        one JSON object a line, as etcd logs
 //! advice     what an operator can do after an error
+//! remains    what is left of a damaged directory
 //! stored_log what the log says about the members and their entries
 //! folders    whether this user may write a folder
 //! data_dir   refuses a directory that the member cannot honour
@@ -40,6 +41,7 @@ mod log;
 mod mend;
 mod only_voter;
 mod ports;
+mod remains;
 mod roll_call;
 mod room;
 mod start;

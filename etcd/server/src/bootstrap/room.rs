@@ -32,6 +32,18 @@ pub(super) struct Room {
 }
 
 impl Room {
+    /// Tells the operator how [`wait`](Self::wait) will end.
+    pub(super) fn outlook(config: &Config) -> String {
+        if has_probes(config) {
+            return "The member then starts again by itself".to_owned();
+        }
+        format!(
+            "Without --listen-metrics-urls, the member waits only {} s for room. After that it \
+            exits, and you or its service manager must start it again",
+            PAUSE_MAX.as_secs()
+        )
+    }
+
     /// Answers probes until the disk has enough free space for a restart.
     ///
     /// A member without a port for metrics cannot show that it waits. It gives up after [`PAUSE_MAX`], so that its
@@ -45,7 +57,7 @@ impl Room {
         sleep(pause).await;
         let (wal, snap) = (wal_dir(config), snap_dir(config));
         let begin = Instant::now();
-        let has_probes = !config.ports.listen_metrics_urls.is_empty();
+        let has_probes = has_probes(config);
         loop {
             let is_late = begin.elapsed() + pause >= PAUSE_MAX;
             // A small disk may never have room for another segment, and the member may not need one for long.
@@ -63,4 +75,8 @@ impl Room {
         self.last = Some((Instant::now(), pause));
         Ok(())
     }
+}
+
+fn has_probes(config: &Config) -> bool {
+    !config.ports.listen_metrics_urls.is_empty()
 }

@@ -5,6 +5,7 @@ use super::assembly::Assembly;
 use super::cluster::{self, ClusterError};
 use super::data_dir::DataDir;
 use super::ports::{Ports, PortsError};
+use super::remains::Remains;
 use super::threads::ClientThreads;
 use super::{defrag, mend, stop_mark, systemd};
 use crate::config::{Config, ConfigError};
@@ -61,8 +62,15 @@ pub(super) enum StartError {
 }
 
 impl StartError {
-    pub(super) fn of(error: &NodeError, database: &Path, is_alone: Option<bool>) -> Self {
-        let text = with_advice(error, is_alone);
+    /// Explains why the member cannot open its directory.
+    pub(super) fn of_dir(error: &NodeError, dir: &DataDir) -> Self {
+        let is_damage = cause(error) == Some(ErrorKind::InvalidData);
+        let remains = if is_damage { Remains::after(error, dir) } else { Remains::Unknown };
+        Self::of(error, &dir.database, dir.is_alone, remains)
+    }
+
+    fn of(error: &NodeError, database: &Path, is_alone: Option<bool>, remains: Remains) -> Self {
+        let text = with_advice(error, is_alone, remains);
         match (error, cause(error)) {
             (_, Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded)) => {
                 Self::Full { text, cause: error.to_string() }
@@ -90,7 +98,8 @@ impl StartError {
             (NodeError::State(it), _, Some(kind)) => Some(io::Error::new(kind, it.to_string())),
             _ => None,
         };
-        Self::of(first.map(NodeError::State).as_ref().unwrap_or(error), file, is_alone)
+        let first = first.map(NodeError::State);
+        Self::of(first.as_ref().unwrap_or(error), file, is_alone, Remains::Unknown)
     }
 }
 
@@ -138,7 +147,7 @@ pub(super) fn run(
             copy = mend::await_copy(config, &assembly) => {
                 stop_in_time(&assembly).await?;
                 let error = NodeError::State(io::Error::new(ErrorKind::InvalidData, "it is damaged"));
-                let text = with_advice(&error, Some(false));
+                let text = with_advice(&error, Some(false), Remains::Unknown);
                 Err(StartError::Damaged { text, cause: error.to_string(), copy: Some(copy) })
             }
             ended = node.ended() => {
@@ -161,7 +170,7 @@ fn start(
     let mut dir = DataDir::new(config, disk.clone());
     let finished = mend::finish(&*disk, &dir.snap).map_err(|it| NodeError::Snap(it.into()));
     let checked = finished.and_then(|()| dir.check());
-    let failed = |error: NodeError| StartError::of(&error, &dir.database, dir.is_alone);
+    let failed = |error: NodeError| StartError::of_dir(&error, &dir);
     let contents = checked.map_err(failed)?;
     dir.prepare(&*disk, contents.as_ref()).map_err(failed)?;
     defrag::at_start(&dir.snap, config.founding.defrag_threshold_mib);

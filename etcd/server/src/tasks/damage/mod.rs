@@ -58,8 +58,8 @@ async fn found_by_checksum(member: &Member) -> String {
 
 fn advice(member: &Member) -> String {
     if member.status().voters == [member.id.0] {
-        return "This is the only member: keep the directory, and restore a backup into a new one \
-            (`etcdutl snapshot restore`). Without a backup, see docs/operating.md"
+        return "This is the only member: stop it, keep the directory, and run `raftwire-etcd check`. \
+            That command says whether you need a backup. See docs/damage.md"
             .to_owned();
     }
     format!(

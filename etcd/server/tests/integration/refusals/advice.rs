@@ -39,7 +39,7 @@ fn says_that_the_directory_is_in_use() {
 }
 
 #[test]
-fn the_only_member_needs_a_backup() {
+fn the_only_member_is_neither_removed_nor_mended() {
     for damage in [cut_database, flip_log] {
         let dir = tempfile::tempdir().unwrap();
         Process::settled(&mut member(dir.path())).stop();

@@ -45,9 +45,9 @@ impl Segment {
     }
 }
 
-/// Asserts that the start and `check` both fail with all these texts.
+/// Asserts that the start and `check` both fail with all these texts. Returns the output of both.
 #[track_caller]
-fn assert_refused(site: &Site, texts: &[&str]) {
+fn assert_refused(site: &Site, texts: &[&str]) -> String {
     let logged = site.log().len();
     site.start(Program::Raftwire);
     let status = until("the member ends", || {
@@ -60,6 +60,54 @@ fn assert_refused(site: &Site, texts: &[&str]) {
     for text in texts {
         assert!(log.contains(text) && report.contains(text), "{text}: {report}");
     }
+    format!("{log}{report}")
+}
+
+/// Returns a stopped member that has served alone. Only the checksums show the damage to its database.
+fn with_changed_value(flags: &[&str]) -> Site {
+    let site = Site::alone(flags);
+    site.put("marked", "NEEDLE");
+    put(&site, 40);
+    site.end(Signal::TERM);
+    let mut bytes = fs::read(database(&site)).unwrap();
+    // Free pages may have the value too.
+    while let Some(at) = bytes.windows(6).position(|word| word == b"NEEDLE") {
+        bytes[at] = b'X';
+    }
+    fs::write(database(&site), bytes).unwrap();
+    site
+}
+
+fn database(site: &Site) -> PathBuf {
+    site.data_dir().join("member/snap/db")
+}
+
+#[test]
+fn a_damaged_log_and_a_damaged_database_do_not_replace_each_other() {
+    let site = with_changed_value(&[]);
+    Segment::of(&site).write(4096, &[0; 512]);
+    let before = fs::read(database(&site)).unwrap();
+    let output = assert_refused(&site, &["db is damaged too", "restore a backup"]);
+    assert!(!output.contains("--skip-hash-check") && !output.contains("db away"), "{output}");
+    assert!(fs::read(database(&site)).unwrap() == before);
+}
+
+#[test]
+fn a_complete_log_rebuilds_the_database_as_advised() {
+    let site = with_changed_value(&[]);
+    assert_refused(&site, &["move the file member/snap/db away"]);
+    fs::remove_file(database(&site)).unwrap();
+    site.start(Program::Raftwire);
+    let pairs = site.pairs();
+    assert_eq!(&pairs["marked"].value[..], b"NEEDLE");
+    assert!(pairs["key"].version >= 40);
+}
+
+#[test]
+fn a_log_with_a_snapshot_gets_no_advice_to_rebuild_the_database() {
+    let site = with_changed_value(&["--snapshot-count=5"]);
+    let output = assert_refused(&site, &["restore a backup"]);
+    assert!(!output.contains("db away"), "{output}");
 }
 
 #[test]
@@ -135,7 +183,8 @@ fn a_copy_of_the_only_member_may_lack_its_last_writes() {
     fs::remove_dir_all(&member).unwrap();
     fs::rename(&copy, &member).unwrap();
     if !knows_copies {
-        return assert_refused(&site, &["has lost entries"]);
+        assert_refused(&site, &["has lost entries"]);
+        return;
     }
     let (has_passed, report) = check_dir(&site.data_dir(), &[]);
     assert!(has_passed && report.contains("is a copy"), "{report}");

@@ -504,6 +504,7 @@ fn a_leader_with_a_full_disk_steps_aside_and_returns_when_there_is_room() {
                 within(GOAL, "to come back", await_service(cluster, leader)).await;
             }
             await_words(leader.number, "The disk is full").await;
+            await_words(leader.number, "starts again by itself").await;
         });
     });
 }
@@ -554,6 +555,7 @@ fn without_a_port_for_metrics_a_member_exits_if_its_disk_stays_full() {
                 within(GOAL, "to come back", await_service(cluster, host)).await;
             } else {
                 until(ms(8000), "to exit", async || host.process().is_none()).await;
+                await_words(host.number, "waits only 16 s").await;
                 await_words(host.number, "needs --listen-metrics-urls").await;
             }
         });

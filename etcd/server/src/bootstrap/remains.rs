@@ -1,0 +1,94 @@
+//! Finds out what is left of a damaged directory. Changes no byte.
+//!
+//! A start ends at the first damage. The advice must not rely on a file that nobody has checked.
+
+use super::data_dir::{DataDir, check_file};
+use super::stored_log::Log;
+use crate::state::{database_options, io_error, is_about};
+use raftwire_bolt::{Database, File};
+use raftwire_consensus::NodeError;
+use raftwire_storage::wal;
+use std::io::{self, ErrorKind};
+
+/// The state of the files that an error does not name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Remains {
+    /// No file is known to help.
+    Unknown,
+    /// A start can rebuild the database from the log.
+    WholeLog,
+    IntactDatabase,
+    /// etcd has written the database last, so it has no checksums.
+    UncheckedDatabase,
+    DamagedDatabase,
+}
+
+impl Remains {
+    /// Reads the log after damage to the database, and the database after any other damage.
+    pub(super) fn after(damage: &NodeError, dir: &DataDir) -> Self {
+        if let NodeError::OpenState(error) | NodeError::State(error) = damage
+            && is_about(&dir.database, error)
+        {
+            // A member of a larger cluster mends itself, or is replaced.
+            let can_rebuild = dir.is_alone == Some(true) && has_whole_log(dir);
+            return if can_rebuild { Self::WholeLog } else { Self::Unknown };
+        }
+        match verify_database(dir) {
+            Ok(remains) => remains,
+            Err(error) if error.kind() == ErrorKind::InvalidData => Self::DamagedDatabase,
+            Err(_) => Self::Unknown,
+        }
+    }
+}
+
+/// Returns whether a start without a database would apply all entries since the founding.
+fn has_whole_log(dir: &DataDir) -> bool {
+    let Ok(log) = Log::read(&*dir.disk, &dir.wal, 0) else { return false };
+    // Unlike `Log`, this fails at a malformed snapshot or hard state.
+    let Ok(snapshots) = wal::usable_snapshots(&*dir.disk, &dir.wal) else { return false };
+    log.first == 1
+        && log.last >= log.commit
+        && log.loss.is_none()
+        && log.refused.is_empty()
+        && snapshots.iter().all(|snapshot| snapshot.index == 0)
+}
+
+fn verify_database(dir: &DataDir) -> io::Result<Remains> {
+    // A failed start may have created an empty database.
+    if check_file(&*dir.disk, &dir.database)?.is_none_or(|database| database.index == 0) {
+        return Ok(Remains::Unknown);
+    }
+    let file = Unchanged(dir.disk.open_database(&dir.database)?);
+    let database = Database::with_file(Box::new(file), &database_options());
+    match database.and_then(|database| database.verify()) {
+        Ok(true) => Ok(Remains::IntactDatabase),
+        Ok(false) => Ok(Remains::UncheckedDatabase),
+        Err(error) => Err(io_error(&dir.database, &error.into())),
+    }
+}
+
+/// A file that ignores writes. Opening a database writes its meta page again.
+#[derive(Debug)]
+struct Unchanged(Box<dyn File>);
+
+impl File for Unchanged {
+    fn length(&self) -> io::Result<u64> {
+        self.0.length()
+    }
+
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        self.0.read_at(buffer, offset)
+    }
+
+    fn write_at(&self, _bytes: &[u8], _offset: u64) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn truncate(&self, _length: u64) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        Ok(())
+    }
+}
