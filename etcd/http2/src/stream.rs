@@ -1,6 +1,6 @@
 //! One request: what it has received, and what it still has to send.
 
-use crate::connection::Slowness;
+use crate::connection::RateCheck;
 use crate::inflow::Inflow;
 use crate::{Handler, Reason, Reply};
 use bytes::Bytes;
@@ -42,7 +42,7 @@ pub(crate) struct Stream<H: Handler> {
     pub(crate) is_subscription: bool,
     /// Whether the response is a [`Subscription`](crate::Subscription), for whose end no stop waits.
     pub(crate) is_endless: bool,
-    pub(crate) slowness: Slowness,
+    pub(crate) rate_check: RateCheck,
 }
 
 impl<H: Handler> Stream<H> {

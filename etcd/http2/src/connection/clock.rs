@@ -108,12 +108,12 @@ impl Clock {
 
 /// Measures for how long the client has moved too few bytes.
 #[derive(Default)]
-pub(crate) struct Slowness {
+pub(crate) struct RateCheck {
     bytes: usize,
     ticks: u8,
 }
 
-impl Slowness {
+impl RateCheck {
     pub(crate) const fn add(&mut self, bytes: usize) {
         self.bytes = self.bytes.saturating_add(bytes);
     }
@@ -224,9 +224,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
     fn end_stalled_requests(&mut self) {
         // The connection does not poll its calls meanwhile, and any of them may hold what other clients need.
         let is_blocked = !self.may_collect() || !self.may_answer_calls();
-        let mut are_calls_stalled = self.slowness.tick(is_blocked, CONNECTION_BYTES_MIN);
+        let mut are_calls_stalled = self.rate_check.tick(is_blocked, CONNECTION_BYTES_MIN);
         let lacks_memory = !self.account.has_room_for_response();
-        let has_stalled = |it: &Stream<H>| !it.data.is_empty() && it.slowness.ticks >= TICKS;
+        let has_stalled = |it: &Stream<H>| !it.data.is_empty() && it.rate_check.ticks >= TICKS;
         let may_stall = self.account.may_stall(self.streams.values().any(has_stalled));
         let lacks_responses =
             lacks_memory || !may_stall || self.handler.is_scarce(Resource::Responses);
@@ -238,11 +238,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         for (id, stream) in &mut self.streams {
             let must_send = stream.awaits_request();
             let must_read = !stream.data.is_empty() && (lacks_memory || !stream.may_wait());
-            let is_stalled = stream.slowness.tick(must_send || must_read, STREAM_BYTES_MIN);
+            let is_stalled = stream.rate_check.tick(must_send || must_read, STREAM_BYTES_MIN);
             is_sender_stalled |= is_stalled && must_send;
             if must_read && !stream.may_wait() {
                 is_reader_stalled |= is_stalled;
-                unread += usize::from(stream.slowness.ticks > TICKS / 2);
+                unread += usize::from(stream.rate_check.ticks > TICKS / 2);
             }
             let holds_request = must_send || stream.inflow.reservation.is_some();
             let is_in_the_way = (must_read && lacks_responses) || (holds_request && lacks_requests);

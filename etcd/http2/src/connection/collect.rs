@@ -6,7 +6,7 @@
 use super::messages::work_bytes;
 use super::receive::CALL_BYTES;
 use super::send::SHARE_BYTES;
-use super::{Connection, OUTPUT_BYTES_MAX, Slowness, UNREAD_RESPONSES_MAX};
+use super::{Connection, OUTPUT_BYTES_MAX, RateCheck, UNREAD_RESPONSES_MAX};
 use crate::Handler;
 use crate::stream::Call;
 use futures_util::StreamExt;
@@ -99,7 +99,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
 
     /// Returns whether another round may find more.
     fn collect_replies(&mut self, cx: &mut Context<'_>) -> bool {
-        self.slowness = Slowness::default();
+        self.rate_check = RateCheck::default();
         let end = (self.output.len() + SHARE_BYTES).max(OUTPUT_BYTES_MAX);
         let pieces = self.pieces.len();
         while let Poll::Ready(Some(reply)) = self.calls.poll_next_unpin(cx) {

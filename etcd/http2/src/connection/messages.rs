@@ -4,7 +4,7 @@
 
 use super::flow::{STREAM_WINDOW, TIGHT_STREAM_WINDOW, signed};
 use super::receive::Violation;
-use super::{Connection, Slowness};
+use super::{Connection, RateCheck};
 use crate::frame::{self, Prefix};
 use crate::inflow::is_compressed;
 use crate::stream::Incoming;
@@ -49,7 +49,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             Incoming::Call(_) | Incoming::Body(_) => {}
         }
         self.has_received_data |= !payload.is_empty();
-        stream.slowness.add(payload.len());
+        stream.rate_check.add(payload.len());
         if inflow.reservation.is_some()
             && inflow.passed_bytes == 0
             && let Some(bytes) = inflow.announced_bytes()
@@ -63,7 +63,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             if !messages.is_empty() {
                 self.work_bytes_left = self.work_bytes_left.saturating_sub(work_bytes(&messages));
                 inflow.passed_bytes += messages.len() + PIECE_BYTES;
-                stream.slowness = Slowness::default();
+                stream.rate_check = RateCheck::default();
                 // Sending fails if the handler has dropped the body.
                 let _ = sender.send(Some(messages));
             }
@@ -98,7 +98,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         let inflow = &mut stream.inflow;
         let rest = take(&mut inflow.buffer).freeze();
         inflow.passed_bytes += rest.len();
-        stream.slowness = Slowness::default();
+        stream.rate_check = RateCheck::default();
         match std::mem::replace(&mut stream.request, next) {
             Incoming::Call(method) => {
                 if is_compressed(&rest) && inflow.reservation.is_none() {

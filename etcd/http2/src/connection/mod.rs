@@ -24,7 +24,7 @@ mod receive;
 mod send;
 mod streams;
 
-pub(crate) use clock::Slowness;
+pub(crate) use clock::RateCheck;
 
 use self::streams::StreamLimit;
 use crate::budget::Account;
@@ -235,7 +235,7 @@ struct Connection<S, H: Handler> {
     /// How many responses to calls the client has not read completely.
     unread_responses: usize,
     /// How much the client has read since its calls were last polled.
-    slowness: Slowness,
+    rate_check: RateCheck,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
@@ -298,7 +298,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             stream_window: WINDOW.into(),
             queue: VecDeque::new(),
             unread_responses: 0,
-            slowness: Slowness::default(),
+            rate_check: RateCheck::default(),
         };
         connection.write_window(0, CONNECTION_WINDOW - usize::from(WINDOW));
         connection
@@ -388,7 +388,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                 if was_full {
                     self.clock.iter_mut().for_each(Clock::hear);
                 }
-                self.slowness.add(written);
+                self.rate_check.add(written);
                 if written == 0 {
                     return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
                 }

@@ -1,6 +1,6 @@
 //! Processes the frames of the client.
 
-use super::{CONNECTION_WINDOW, Clock, Connection, SETTINGS_MAX, STOP_PING, Slowness};
+use super::{CONNECTION_WINDOW, Clock, Connection, RateCheck, SETTINGS_MAX, STOP_PING};
 use crate::frame::{self, Prefix, Reason};
 use crate::hpack::{self, Field, FieldsError};
 use crate::inflow::Inflow;
@@ -260,7 +260,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
             deadline,
             is_subscription: answer.is_some(),
             is_endless: false,
-            slowness: Slowness::default(),
+            rate_check: RateCheck::default(),
         };
         self.streams.insert(id, stream);
         if let Some(answer) = answer {

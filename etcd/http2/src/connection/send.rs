@@ -3,7 +3,7 @@
 use super::output::LENT_BYTES_MIN;
 use super::receive::CALL_BYTES;
 use super::{
-    Connection, ENDED_EARLY_MAX, OUTPUT_BYTES_KEPT, OUTPUT_BYTES_MAX, STOP_PING, Slowness,
+    Connection, ENDED_EARLY_MAX, OUTPUT_BYTES_KEPT, OUTPUT_BYTES_MAX, RateCheck, STOP_PING,
 };
 use crate::frame::{self, Prefix, Reason};
 use crate::hpack::{NO_TABLE, write_field};
@@ -136,7 +136,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
                         .unsent
                         .set(&mut stream.unsent_bytes, data_bytes.min(COUNTED_BYTES_MAX));
                 }
-                stream.slowness.add(data_bytes - stream.data.len());
+                stream.rate_check.add(data_bytes - stream.data.len());
                 return;
             }
             Prefix { len, kind: frame::DATA, flags: 0, stream: id }.write(&mut self.output.frames);
@@ -160,7 +160,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: Handler> Connection<S, H> {
         }
         if stream.unsent_bytes > 0 {
             self.account.unsent.set(&mut stream.unsent_bytes, 0);
-            stream.slowness = Slowness::default();
+            stream.rate_check = RateCheck::default();
         }
         match std::mem::replace(&mut stream.next, Next::Nothing) {
             Next::Success => {
