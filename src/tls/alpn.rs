@@ -1,6 +1,8 @@
 //! The name by which a peer's handshake differs from others on a shared port.
 //!
 //! A peer offers the name after its usual protocols, and no server selects it. So the handshake with any server ends as it would without it.
+//!
+//! `handshake.rs` makes the handshake.
 
 use std::error::Error;
 use std::{fmt, io};

@@ -1,6 +1,8 @@
 //! Finds a valid chain from a certificate to an entry of the CA file, by Go's rules.
 //!
 //! Source: Go `crypto/x509/verify.go`. An entry of the CA file is checked like each other certificate of the chain.
+//!
+//! `x509` parses the certificates, and `lists.rs` decides which are revoked.
 
 use super::lists::Lists;
 use super::x509::{Algorithms, Extensions, Flaw, Parsed, Purpose, have_valid_policies};

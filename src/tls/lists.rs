@@ -2,6 +2,8 @@
 //!
 //! A serial number is unique only among the certificates of one issuer. With OpenSSL's usual settings, a CA has the
 //! same number as its first client.
+//!
+//! `revoked.rs` reads the file, and `x509/list.rs` parses a list.
 
 use super::chain::Roots;
 use super::handshake::lock;

@@ -2,6 +2,8 @@
 //!
 //! The parser of rustls reads blocks that Go skips, such as one with text after its last line. It also does not say
 //! what it has skipped, which may be a list. So here it only decodes single blocks.
+//!
+//! `files.rs` and `revoked.rs` read the files, and interpret the blocks.
 
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;

@@ -1,6 +1,8 @@
 //! Finds all host names of an address, as Go does. The resolver of the system returns only the first.
 //!
 //! A line of the hosts file may have several names. In Kubernetes, DNS has a name for each service that selects a pod.
+//!
+//! `dns.rs` sends the queries, and `address.rs` compares the names with a certificate.
 
 use super::{DnsQuery, files};
 use simple_dns::TYPE;

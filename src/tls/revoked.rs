@@ -2,6 +2,8 @@
 //!
 //! The other files have a fallback: while one is invalid, the last valid ones count. This file has none, because an
 //! older list lacks the newest revocations.
+//!
+//! `lists.rs` decides whether a list applies to a certificate.
 
 use super::TlsError;
 use super::files::{self, RELOAD_PERIOD};

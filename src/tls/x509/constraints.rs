@@ -2,6 +2,8 @@
 //!
 //! Source: Go `crypto/x509/constraints.go`. Go differs from RFC 5280: a domain always includes its subdomains, and the
 //! name of the subject is never constrained.
+//!
+//! `names.rs` reads the alternative names.
 
 use super::names::{ADDRESS, AltNames, HOST, MAILBOX, URI, address, ascii, has_only, is_domain};
 use super::schema::{self, Any, Subtree};

@@ -1,6 +1,8 @@
 //! Checks that a public key is a point on its curve, as Go does when it reads a certificate.
 //!
 //! A provider for rustls checks that only when it verifies a signature of the key.
+//!
+//! `key.rs` reads the key.
 
 use crate::buf::Reader;
 use num_bigint::BigUint;

@@ -1,6 +1,8 @@
 //! The public key of a certificate.
 //!
 //! The limits in this file hold for each provider of cryptography. They are those of aws-lc and Go.
+//!
+//! `curve.rs` checks the point of an elliptic key.
 
 use super::curve::Curve;
 use super::schema::{KeyInfo, RsaKey};

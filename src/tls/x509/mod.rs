@@ -4,6 +4,8 @@
 //!
 //! webpki cannot stand in for Go. It keeps only the name and the key of a trusted CA, and ignores key usages. It also
 //! refuses certificates that etcd's users have: those in version 1, and those with `CA:TRUE` for a client.
+//!
+//! `tls/chain.rs` decides whether a certificate is trusted.
 
 #![allow(clippy::result_large_err, reason = "the error is that of the crate asn1")]
 

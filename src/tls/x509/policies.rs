@@ -2,6 +2,8 @@
 //!
 //! Source: RFC 5280, section 6.1, and Go `crypto/x509/verify.go` (`policiesValid`). etcd asks for no particular policy.
 //! So the last level of the RFC's tree is enough: the chain is valid if that level is not empty, or if no policy is required.
+//!
+//! `tls/chain.rs` finds the chain.
 
 use super::Parsed;
 use super::schema::PolicyMapping;

@@ -2,6 +2,8 @@
 //!
 //! Go refuses a certificate if one of the extensions that it knows is malformed. So this file also has some whose
 //! contents nobody uses.
+//!
+//! The other files of `x509` check the values.
 
 #![allow(dead_code, reason = "reading a field checks its form")]
 

@@ -1,4 +1,6 @@
 //! A call by a node that has no id yet.
+//!
+//! Calls between members are in `caller.rs`.
 
 use super::{CallError, CallErrorKind};
 use crate::MemberId;

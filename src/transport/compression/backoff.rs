@@ -2,6 +2,8 @@
 //!
 //! After an attempt that saves too little, the next bytes are sent uncompressed. This pause grows with each
 //! failure. So only 1 in 257 bytes of encrypted or already compressed data reaches the compressor.
+//!
+//! `packer.rs` and `part.rs` compress.
 
 /// An attempt fails unless it saves more than `1 / SAVING_FRACTION` of its input.
 const SAVING_FRACTION: usize = 8;

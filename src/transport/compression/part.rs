@@ -1,6 +1,8 @@
 //! Compresses the parts of a snapshot.
 //!
 //! Each part is a separate zstd frame, because it may be sent again on a new connection.
+//!
+//! `send/snapshot/parts.rs` sends the parts, and `accept/snapshot_parts.rs` receives them.
 
 use super::LEVEL;
 use super::backoff::Backoff;

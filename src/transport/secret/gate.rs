@@ -1,6 +1,8 @@
 //! The side that accepts: it admits the requests of a connection once the client has proven a secret.
 //!
 //! The client gives its proof first. So a stranger who connects gets nothing against which it could test guesses.
+//!
+//! It does no I/O. `scram.rs` computes the proofs.
 
 use super::scram::{self, NO_BINDING, Parameters, SCHEME};
 use super::{Keyring, SESSION};

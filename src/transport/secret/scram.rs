@@ -1,6 +1,8 @@
 //! The keys and proofs of SCRAM-SHA-256 (RFC 5802 and 7677), and their form in HTTP headers (RFC 7804).
 //!
 //! There is no channel binding. A secret is bytes, so it is not normalised as a password would be.
+//!
+//! `prover.rs` and `gate.rs` have the steps of the exchange.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;

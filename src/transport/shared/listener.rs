@@ -1,4 +1,6 @@
 //! A listener that yields only the application's connections.
+//!
+//! `acceptor.rs` passes the other connections to the transport.
 
 use super::Acceptor;
 use crate::transport::accept::{ERROR_PAUSE, concerns_one_connection};

@@ -1,6 +1,8 @@
 //! Tells from the first bytes of a connection whom it is for. Sans-IO.
 //!
 //! The path alone would not do. An application's old network often has routes such as `/raft/snapshot`.
+//!
+//! `acceptor.rs` peeks at the socket.
 
 use crate::http::{HeadLimits, RequestHead};
 use crate::transport::identity::is_raftwire;
