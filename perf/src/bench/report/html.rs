@@ -45,7 +45,7 @@ pub(super) fn page(report: &Report, change: Option<&Comparison>) -> String {
         .map(|about| format!("{} ({}): {}", about.contender, about.version, about.settings));
     let conditions =
         report.conditions().into_iter().map(|(name, value)| format!("{name}: {value}"));
-    let notes = report.notes.iter().cloned();
+    let notes = report.shown_notes().cloned();
     body +=
         &details("Machine, settings and notes", &list(conditions.chain(contenders).chain(notes)));
     format!(

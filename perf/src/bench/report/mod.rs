@@ -117,6 +117,13 @@ impl Report {
         })
     }
 
+    /// Returns the notes for the text and the page.
+    ///
+    /// Old reports also compare etcd with the figures of another machine. Only the JSON keeps those notes.
+    fn shown_notes(&self) -> impl Iterator<Item = &String> {
+        self.notes.iter().filter(|note| !(note.contains(", earlier ") && note.ends_with(" %)")))
+    }
+
     pub(crate) fn is_reliable(&self) -> bool {
         self.run.used_by_others <= USED_BY_OTHERS_MAX
     }
@@ -238,6 +245,19 @@ pub(crate) mod tests {
         let mut report = Report { notes: Vec::new(), ..Report::read(path.as_ref()).unwrap() };
         report.conclude();
         report
+    }
+
+    #[test]
+    fn only_the_json_keeps_comparisons_with_another_machine() {
+        let note = "etcd 3.6, encode 1x64: time is 234 ns, earlier 122 to 122 (+92 %)";
+        let mut report = report();
+        report.notes.push(note.to_owned());
+        for view in [View::Answers, View::Tables, View::Everything] {
+            let text = report.text(view, None);
+            assert!(text.contains("Note: a < b") && !text.contains("earlier 122"), "{text}");
+        }
+        assert!(!html::page(&report, None).contains("earlier 122"));
+        assert!(serde_json::to_string(&report).unwrap().contains(note));
     }
 
     #[test]

@@ -80,7 +80,7 @@ impl Report {
 
     fn closing(&self, view: View) -> String {
         let mut lines: Vec<String> =
-            self.notes.iter().map(|note| format!("Note: {note}")).collect();
+            self.shown_notes().map(|note| format!("Note: {note}")).collect();
         if view != View::Tables && self.rows.iter().any(Row::is_limit) {
             lines.push(LIMIT_NOTE.to_owned());
         }
