@@ -49,9 +49,11 @@ def loads_of_report:
         | .place = .input + (if .part == "commit" or .part == "client" or .medium == "TLS" then ", \(.medium)" else "" end));
 
 # Reads all input files. The main report has only a date as its name, and comes first.
+# Of files that differ only in their date, the last one counts.
 def reports:
-    [inputs | .file = (input_filename | sub(".*/"; "")) | .name = (.file | rtrimstr(".json") | .[11:]) | .loads = loads_of_report]
-    | group_by(.name) | map(if length > 1 then error("\(map(.file) | join(" and ")) measure the same: remove the older one") else .[0] end)
+    [inputs | .file = (input_filename | sub(".*/"; "")) | .loads = loads_of_report
+        | .name = (.file | rtrimstr(".json") | sub("^([0-9-]{10}|[^-]+)-?"; ""))]
+    | group_by(.name) | map(.[-1])
     | if .[0].name == "" and any(.[0].rows[]; .contender | startswith("etcd")) then .
     else error("there is no main report with etcd: run measure.sh") end;
 

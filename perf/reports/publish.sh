@@ -1,11 +1,14 @@
 #!/usr/bin/env bash
 # Writes the figures of all reports in this folder into README.md, docs/results.md, docs/speed.svg and tables.md.
+#
+#     publish.sh [perf/reports/NAME.json...]
+#
+# Of reports that differ only in their date, it takes the one that is named, or else the newest.
 # RAFTWIRE may name a built command `raftwire` of this checkout.
 set -euo pipefail
-[ $# -eq 0 ] || { echo "usage: publish.sh (it reads all reports in its folder)" >&2 && exit 2; }
 cd "$(dirname "$0")/../.."
-reports=(perf/reports/*.json) replace=(perf/reports/*-replace.txt)
-[[ ${#replace[@]} -eq 1 && -f ${replace[0]} ]] || { echo "publish.sh: perf/reports needs exactly one DATE-replace.txt" >&2 && exit 1; }
+reports=(perf/reports/*.json "$@") replace=(perf/reports/*-replace.txt)
+[ -f "${replace[-1]}" ] || { echo "publish.sh: perf/reports needs a DATE-replace.txt" >&2 && exit 1; }
 new=$(mktemp -d)
 trap 'rm -r "$new"' EXIT
 
@@ -21,7 +24,7 @@ render() { jq -n -r -L perf/reports "${@:2}" -f "perf/reports/$1" "${reports[@]}
 render pages.jq -j --rawfile page README.md >"$new/README.md"
 render pages.jq -j --rawfile page docs/results.md >"$new/results.md"
 render speed.jq >"$new/speed.svg"
-render tables.jq --arg replace "${replace[0]##*/}" >"$new/tables.md"
+render tables.jq --arg replace "${replace[-1]##*/}" >"$new/tables.md"
 # No document changes unless all of them could be rendered.
 for file in README.md docs/results.md docs/speed.svg perf/reports/tables.md; do
     cp "$new/${file##*/}" "$file"
