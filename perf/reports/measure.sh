@@ -4,16 +4,26 @@
 #     measure.sh RAFTWIRE LAST_RELEASE [NAME...]
 #
 # RAFTWIRE is the command `raftwire`. LAST_RELEASE is that command or the member of the last release.
-# Keep both in `target`, because the reports name them. A NAME, such as `main` or `failover`, selects one report.
+# Keep both in `target`, because the reports name them. A NAME, such as `failover`, selects one report.
+# `main` selects all reports with the last release. If a report fails, its older file stays, and the others still run.
 set -euo pipefail
 [[ $# -ge 2 && -x $1 && -x $2 ]] || { echo "usage: measure.sh RAFTWIRE LAST_RELEASE [NAME...]" >&2 && exit 2; }
 raftwire=$(realpath "$1") release=$(realpath "$2") today=$(date +%F)
 shift 2
 cd -P "$(dirname "$0")/../.."
 
+# These cover the loads of `bench --against etcd`. One report of them all would take hours, and one error would discard it.
+main=(kubernetes put range watch-list codec stream commit database)
 embed='embed --repetitions 7 --duration 600ms'
 declare -A options=(
-    [main]='--against etcd'
+    [kubernetes]='client --against etcd --operation kubernetes'
+    [put]='client --against etcd --operation put'
+    [range]='client --against etcd --operation range --clients 1,256'
+    [watch-list]='client --against etcd --operation watch,list'
+    [codec]='codec --against etcd'
+    [stream]='stream --against etcd'
+    [commit]='commit --against etcd'
+    [database]='database --against etcd'
     [restart]='database --against etcd --objects 500000 --cold'
     [data]='database --data 1GB,10GB'
     [embed]="$embed --proposers 1,32,256,4096"
@@ -34,16 +44,30 @@ declare -A options=(
     [distance-random]='client --compression --values random --operation put --clients 64 --value-bytes 4096 --repetitions 15 --duration 1s'
 )
 [ $# -gt 0 ] || set -- "${!options[@]}"
-for name; do
-    [ -n "${options[$name]:-}" ] || { echo "measure.sh: there is no report '$name'. Choose from: ${!options[*]}" >&2 && exit 2; }
+read -r -a names <<<"${*/#main/${main[*]}}"
+for name in "${names[@]}"; do
+    [ -n "${options[$name]:-}" ] || { echo "measure.sh: there is no report '$name'. Choose from: main ${!options[*]}" >&2 && exit 2; }
 done
-for name; do
+
+# measure ARGUMENT...: prints a report.
+measure() {
+    # If etcd's programs do not build, the command measures without them, and succeeds. A short run shows that first.
+    if [[ $* == *'--against etcd'* ]]; then
+        [[ $("$raftwire" bench codec --against etcd --shape 1x64 --duration 5ms --json) == *'"contender":"etcd '* ]] || return 1
+    fi
+    "$raftwire" bench "$@" --full --json
+}
+
+failed=()
+for name in "${names[@]}"; do
     read -r -a arguments <<<"${options[$name]}"
+    [[ " ${main[*]} " != *" $name "* ]] || arguments+=(--last-release "$release")
     file=perf/reports/$today-$name.json
-    [ "$name" != main ] || file=perf/reports/$today.json arguments+=(--last-release "$release")
+    [ "$name" != kubernetes ] || file=perf/reports/$today.json
     echo "measuring $file"
-    report=$("$raftwire" bench "${arguments[@]}" --full --json)
+    report=$(measure "${arguments[@]}") || { failed+=("$name") && continue; }
     rm -f perf/reports/????-??-??"${file#"perf/reports/$today"}"
     # The paths in a published report are relative to the checkout.
     printf '%s\n' "${report//"$PWD/"}" >"$file"
 done
+[ ${#failed[@]} -eq 0 ] || { echo "measure.sh: these reports failed: ${failed[*]}. Name them to measure them again" >&2 && exit 1; }

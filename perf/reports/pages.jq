@@ -51,7 +51,7 @@ def distance:
         | row("\($title), \($count) members"; $operation; "1 client, \($members)at a follower, 40ms round trip"; "round_trips"; 1));
 
 def compression:
-    map(select(.by["raftwire, compressing"].rate))
+    map(select(.medium == "disk" and .by["raftwire, compressing"].rate))
     | compared("writes per second"; .input | sub("^64 clients of 4KiB, (\\d+ objects, )?"; ""); "rate"; ["raftwire, compressing", "etcd"]);
 
 def failover:

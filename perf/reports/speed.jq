@@ -16,7 +16,7 @@ def panel($left; $top; $title; $name; $unit):
         "<path d=\"M\($zero + (.min | width)) \($y - 4)H\($zero + (.max | width))\"/>",
         (($zero + (.max | width) + 6) as $x | spread | text($x; $y; "class=\"note\"")));
 
-reports | map(select(.name | IN("", "embed")))
+reports | map(select(.name | IN("", "codec", "stream", "embed")))
 | "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 800 256\" width=\"800\" height=\"256\" font-size=\"12\" role=\"img\">",
 "<title>The time that raftwire and its fastest rivals take to encode, decode, send and commit</title>",
 "<style>text{font-family:system-ui,Helvetica,Arial,sans-serif;fill:#1f2328}path{stroke:#1f2328}.page{fill:#fff}.note{fill:#59636e}.rival{fill:#afb8c1}.raftwire{fill:#1f9d77}"

@@ -8,6 +8,7 @@ mod craft;
 mod exchange;
 mod inspect;
 mod inspect_wal;
+mod measure;
 mod released;
 mod replace;
 mod support;

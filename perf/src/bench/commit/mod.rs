@@ -30,7 +30,7 @@ use protocol::Run;
 use trace::Paths;
 
 const QUICK: (u32, Duration) = (3, Duration::from_millis(150));
-/// Published figures come from such runs.
+/// The plan of a quick run with `--against`.
 const AGAINST: (u32, Duration) = (3, Duration::from_millis(300));
 /// One proposer needs about 700 operations per second for a p99.
 const FULL: (u32, Duration) = (5, Duration::from_secs(3));

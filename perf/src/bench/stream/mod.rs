@@ -34,7 +34,7 @@ use pair::{Ends, Pair};
 use protocol::{Answers, Run};
 
 const QUICK: (u32, Duration) = (3, Duration::from_millis(60));
-/// The plan of a quick run with `--against`. The published figures come from such a run.
+/// The plan of a quick run with `--against`.
 const AGAINST: (u32, Duration) = (3, Duration::from_millis(100));
 const FULL: (u32, Duration) = (5, Duration::from_secs(1));
 

@@ -1,0 +1,32 @@
+//! Runs a copy of `perf/reports/measure.sh` with a mock of the command.
+
+use std::fs;
+use std::process::Command;
+
+use crate::support::stderr;
+
+/// Fails for the report `data`. Otherwise it prints its arguments, so no report has a row of etcd.
+const MOCK: &str = r#"[[ $* != *--data* ]] && echo "$*""#;
+
+#[test]
+fn a_failed_report_keeps_its_older_file_and_the_others_still_run() {
+    let root = tempfile::tempdir().unwrap();
+    let folder = root.path().join("perf/reports");
+    fs::create_dir_all(&folder).unwrap();
+    let script = folder.join("measure.sh");
+    fs::copy(concat!(env!("CARGO_MANIFEST_DIR"), "/reports/measure.sh"), &script).unwrap();
+    // With bash in place of the command, the argument `bench` names this file.
+    fs::write(root.path().join("bench"), MOCK).unwrap();
+    let old = ["-data", "", "-embed"].map(|name| folder.join(format!("2000-01-01{name}.json")));
+    for path in &old {
+        fs::write(path, "{}").unwrap();
+    }
+
+    let line = r#"bash "$0" "$BASH" "$BASH" data main embed"#;
+    let output = Command::new("bash").args(["-c", line]).arg(script).output().unwrap();
+    let errors = stderr(&output);
+    assert_eq!(output.status.code(), Some(1), "{errors}");
+    assert!(errors.contains("failed: data kubernetes put "), "{errors}");
+    assert_eq!(old.map(|path| path.exists()), [true, true, false]);
+    assert_eq!(fs::read_dir(folder).unwrap().count(), 4, "the script and three reports");
+}
