@@ -21,7 +21,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 
 use super::distance::Distance;
-use super::pace::Alarm;
+use super::schedule::Timer;
 
 /// The maximum bytes in flight in one direction of a connection.
 ///
@@ -57,7 +57,7 @@ struct Shared {
     is_bypassed: AtomicBool,
     bytes: AtomicU64,
     /// The time at which the link is free again. The lock is fair, so the connections take turns.
-    link: Mutex<(Instant, Alarm)>,
+    link: Mutex<(Instant, Timer)>,
     /// The delivery queue of all connections. Pieces are due in send order, so one timer is enough.
     wire: UnboundedSender<(Instant, Piece, UnboundedSender<Piece>)>,
 }
@@ -82,8 +82,8 @@ impl Relays {
         let (wire, pieces) = unbounded_channel();
         let link = {
             let _inside = runtime.enter();
-            runtime.spawn(deliver(pieces, Alarm::new()?));
-            Mutex::new((Instant::now(), Alarm::new()?))
+            runtime.spawn(deliver(pieces, Timer::new()?));
+            Mutex::new((Instant::now(), Timer::new()?))
         };
         let shared = Shared { distance, is_bypassed: false.into(), bytes: 0.into(), link, wire };
         Ok(Some(Self { shared: Arc::new(shared), runtime }))
@@ -192,8 +192,8 @@ impl Shared {
         let one_way = distance.round_trip() / 2;
         let Some(bits_per_s) = distance.bits_per_s else { return Ok(Instant::now() + one_way) };
         let mut link = self.link.lock().await;
-        let (free_at, alarm) = &mut *link;
-        alarm.sleep(free_at.saturating_duration_since(Instant::now() + BOOKED_AHEAD)).await?;
+        let (free_at, timer) = &mut *link;
+        timer.sleep(free_at.saturating_duration_since(Instant::now() + BOOKED_AHEAD)).await?;
         let sending = Duration::from_nanos(8 * bytes * 1_000_000_000 / bits_per_s);
         *free_at = Instant::now().max(*free_at) + sending;
         Ok(*free_at + one_way)
@@ -203,10 +203,10 @@ impl Shared {
 /// Passes each piece to the writer of its connection when it is due.
 async fn deliver(
     mut wire: UnboundedReceiver<(Instant, Piece, UnboundedSender<Piece>)>,
-    alarm: Alarm,
+    timer: Timer,
 ) -> io::Result<()> {
     while let Some((due, piece, writer)) = wire.recv().await {
-        alarm.sleep(due.saturating_duration_since(Instant::now())).await?;
+        timer.sleep(due.saturating_duration_since(Instant::now())).await?;
         // An error means that the connection has ended.
         let _ = writer.send(piece);
     }

@@ -16,7 +16,7 @@ use super::options::{Load, Operation};
 use super::streams::{Lease, Watchers};
 use crate::bench::error::Fault;
 use crate::bench::objects::Objects;
-use crate::bench::pace::{Pace, latencies, record};
+use crate::bench::schedule::{Schedule, latencies, record};
 use crate::bench::values::Values;
 use crate::grpc::{Channel, Method, PREFIX_BYTES, Target, frame};
 
@@ -52,7 +52,7 @@ pub(super) struct Tally {
 
 /// What the clients share during a run.
 pub(super) struct Run {
-    pace: Pace,
+    schedule: Schedule,
     /// How many more operations may begin.
     left: Cell<u64>,
     latencies: RefCell<Histogram<u64>>,
@@ -64,7 +64,7 @@ impl Run {
     async fn next(&self, last_ended: Instant) -> Result<Option<Instant>, String> {
         let Some(left) = self.left.get().checked_sub(1) else { return Ok(None) };
         self.left.set(left);
-        self.pace.next(last_ended).await.map_err(|error| error.to_string())
+        self.schedule.next(last_ended).await.map_err(|error| error.to_string())
     }
 
     pub(super) fn record(&self, began: Instant) {
@@ -148,7 +148,7 @@ impl Clients {
             latencies: RefCell::new(latencies()),
             puts: Cell::new(0),
             left: Cell::new(operations),
-            pace: Pace::new(time, self.rate)?,
+            schedule: Schedule::new(time, self.rate)?,
         };
         let Self { clients, caches, .. } = self;
         let compacts = caches.as_ref().filter(|_| matches!(length, Length::Trial(_)));
@@ -160,7 +160,7 @@ impl Clients {
                 Some(caches) => caches.follow(all).await?,
                 None => all.await?,
             }
-            Ok(run.pace.began.elapsed().as_secs_f64())
+            Ok(run.schedule.began.elapsed().as_secs_f64())
         };
         let (seconds, _) = tokio::try_join!(operations, try_join_all(compaction))?;
         Ok(Tally { seconds, latencies: run.latencies.into_inner(), puts: run.puts.get() })
@@ -169,7 +169,7 @@ impl Clients {
 
 impl Client {
     async fn run(&mut self, run: &Run) -> Result<(), Fault> {
-        let mut ended = run.pace.began;
+        let mut ended = run.schedule.began;
         while let Some(began) = run.next(ended).await? {
             match self {
                 Self::Keys(keys) => keys.operate(began, run).await?,

@@ -10,8 +10,8 @@ use super::options::{Load, Operation};
 use crate::bench::commit::protocol::Ran;
 use crate::bench::error::Fault;
 use crate::bench::objects::PREFIX;
-use crate::bench::pace::latencies;
 use crate::bench::process::{Contender, Nothing, Process};
+use crate::bench::schedule::latencies;
 use crate::grpc::Target;
 
 /// The limit for connecting, and for the answer after a run.

@@ -15,13 +15,13 @@ use raftwire_count::{load::Load, ours::Ours, plain::Plain, wire::StreamKind};
 
 use super::error::BenchError;
 use super::etcd::contenders;
-use super::pace::record;
 use super::progress::Progress;
 use super::report::row::{
     ALLOCATED, ALLOCATIONS, BUFFA, COPIED, Measure, OURS, PASS_MAX, PASS_P50, PASS_P99, PLAIN,
     Part, QUICK_PROTOBUF, Row, THROUGHPUT, TIME, encode_for,
 };
 use super::report::{About, PartRun, Report};
+use super::schedule::record;
 use super::shape::{CODEC_GRID, Shape};
 use super::trial::{Plan, Settings, run_trials};
 use copies::Direction;

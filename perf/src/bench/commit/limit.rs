@@ -10,10 +10,10 @@ use hdrhistogram::Histogram;
 
 use super::options::Load;
 use crate::bench::error::BenchError;
-use crate::bench::pace::{latencies, record};
 use crate::bench::process::Consumed;
 use crate::bench::report::About;
 use crate::bench::report::row::{BARE_FSYNC, COMMIT, CPU, P50, Part, RATE, Row};
+use crate::bench::schedule::{latencies, record};
 use crate::bench::scratch::Scratch;
 
 const PAGE_BYTES: usize = 4 << 10;

@@ -11,8 +11,8 @@ use raftwire_etcd::Server;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::protocol::{Ran, Run};
-use crate::bench::pace::{Pace, latencies, record};
 use crate::bench::process::Consumed;
+use crate::bench::schedule::{Schedule, latencies, record};
 
 /// More is a typing error.
 const PROPOSERS_MAX: u32 = 4096;
@@ -37,7 +37,7 @@ pub(crate) struct Sampled {
 #[derive(Debug)]
 struct Load {
     run: Run,
-    pace: Pace,
+    schedule: Schedule,
     results: Mutex<(Histogram<u64>, Vec<Sampled>)>,
     has_failed: AtomicBool,
 }
@@ -58,7 +58,7 @@ pub(crate) fn run(server: &Server, run: Run) -> Result<(Ran, Vec<Sampled>), Stri
     }
     drop(done);
     let results: Vec<Result<(), String>> = results.iter().collect();
-    let seconds = load.pace.began.elapsed().as_secs_f64();
+    let seconds = load.schedule.began.elapsed().as_secs_f64();
     let usage = Consumed::now() - before;
     if results.len() != run.proposers as usize {
         return Err("the member's thread ended".to_owned());
@@ -95,7 +95,7 @@ impl Load {
             run,
             results: Mutex::new((latencies(), Vec::new())),
             has_failed: AtomicBool::new(false),
-            pace: Pace::new(Duration::from_millis(run.duration_ms), run.rate)?,
+            schedule: Schedule::new(Duration::from_millis(run.duration_ms), run.rate)?,
         })
     }
 
@@ -131,10 +131,10 @@ impl Proposer {
     async fn propose_all(&mut self) -> Result<(), String> {
         let load = self.load.clone();
         let sample_every = load.run.sample_every;
-        let mut ended = load.pace.began;
+        let mut ended = load.schedule.began;
         while !load.has_failed.load(Ordering::Relaxed) {
             let next =
-                load.pace.next(ended).await.map_err(|error| format!("the timer: {error}"))?;
+                load.schedule.next(ended).await.map_err(|error| format!("the timer: {error}"))?;
             let Some(began) = next else { return Ok(()) };
             let (key, value) = self.key_and_value();
             // With a rate, the latency includes the time before this call. The phases do not.

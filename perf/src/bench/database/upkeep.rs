@@ -12,10 +12,10 @@ use raftwire_etcd::messages::{SnapshotRequest, SnapshotResponse};
 use super::member::{BATCH_OBJECTS, Member};
 use crate::bench::error::Fault;
 use crate::bench::objects::{OBJECT_BYTES, Objects};
-use crate::bench::pace::{Pace, latencies, record};
 use crate::bench::report::row::{
     DURING_COMPACTION, DURING_FIRST_COMPACTION, DURING_SNAPSHOT, MAX, P50, P99, QUIET, Row, UPKEEP,
 };
+use crate::bench::schedule::{Schedule, latencies, record};
 use crate::bench::server::runtime;
 use crate::bench::trial::{FEW_SAMPLES_BEYOND_MIN, Plan};
 use crate::grpc::{Channel, frame};
@@ -113,13 +113,13 @@ async fn put_during(
     seed: u64,
     latencies: &RefCell<Histogram<u64>>,
 ) -> Result<Duration, Fault> {
-    let pace = Pace::new(Duration::MAX, PUTS_PER_SECOND)?;
+    let schedule = Schedule::new(Duration::MAX, PUTS_PER_SECOND)?;
     let ended = Cell::new(None);
     let client = async |at: usize| {
         let mut put = channel.method("KV/Put")?;
         let mut rng = fastrand::Rng::with_seed(seed ^ ((at as u64) << 32));
         // A put that was due counts, even if a stalled member delays it beyond the end.
-        while let Some(due) = pace.next(pace.began).await?
+        while let Some(due) = schedule.next(schedule.began).await?
             && ended.get().is_none_or(|ended| due <= ended)
         {
             // No two clients put the same object.
@@ -132,7 +132,7 @@ async fn put_during(
     let upkeep = async {
         upkeep.await?;
         ended.set(Some(Instant::now()));
-        Ok(pace.began.elapsed())
+        Ok(schedule.began.elapsed())
     };
     Ok(tokio::try_join!(try_join_all((0..CLIENTS).map(&client)), upkeep)?.1)
 }

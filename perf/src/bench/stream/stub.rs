@@ -11,8 +11,8 @@ use hdrhistogram::Histogram;
 
 use super::message::{Arrived, Message};
 use super::protocol::{Answers, Ran, RoundTrips, Run};
-use crate::bench::pace::{latencies, record};
 use crate::bench::process::Consumed;
+use crate::bench::schedule::{latencies, record};
 use crate::bench::shape::{FIRST_INDEX, Shape};
 
 /// A run fails if nothing arrives for this time.

@@ -14,7 +14,7 @@ use tokio::io::unix::AsyncFd;
 
 /// When the operations of a run begin.
 #[derive(Debug)]
-pub(crate) struct Pace {
+pub(crate) struct Schedule {
     pub(crate) began: Instant,
     length: Duration,
     /// Set if there is a rate. The task that waits holds the lock, so the timer wakes no other task.
@@ -25,15 +25,15 @@ pub(crate) struct Pace {
 struct OpenLoop {
     rate: u64,
     started: u64,
-    alarm: Alarm,
+    timer: Timer,
 }
 
-impl Pace {
+impl Schedule {
     /// Begins a run on the current runtime. With rate 0, each task starts the next operation when
     /// its last one is done.
     pub(crate) fn new(length: Duration, rate: u64) -> io::Result<Self> {
         let open_loop = (rate > 0).then(|| {
-            Alarm::new().map(|alarm| tokio::sync::Mutex::new(OpenLoop { rate, started: 0, alarm }))
+            Timer::new().map(|timer| tokio::sync::Mutex::new(OpenLoop { rate, started: 0, timer }))
         });
         Ok(Self { open_loop: open_loop.transpose()?, began: Instant::now(), length })
     }
@@ -50,7 +50,7 @@ impl Pace {
         }
         open_loop.started += 1;
         let due = self.began + after;
-        open_loop.alarm.sleep(due.saturating_duration_since(Instant::now())).await?;
+        open_loop.timer.sleep(due.saturating_duration_since(Instant::now())).await?;
         Ok(Some(due))
     }
 }
@@ -75,9 +75,9 @@ fn due(number: u64, rate: u64) -> Duration {
 
 /// A precise timer. Those of tokio have a resolution of 1 ms, which is longer than a commit.
 #[derive(Debug)]
-pub(super) struct Alarm(AsyncFd<OwnedFd>);
+pub(super) struct Timer(AsyncFd<OwnedFd>);
 
-impl Alarm {
+impl Timer {
     /// Creates a timer on the current runtime.
     pub(super) fn new() -> io::Result<Self> {
         let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
@@ -125,10 +125,10 @@ mod tests {
     fn never_wakes_early() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
         runtime.block_on(async {
-            let alarm = Alarm::new().unwrap();
+            let timer = Timer::new().unwrap();
             for us in [0, 50, 700, 2500] {
                 let (time, began) = (Duration::from_micros(us), Instant::now());
-                alarm.sleep(time).await.unwrap();
+                timer.sleep(time).await.unwrap();
                 assert!(began.elapsed() >= time);
             }
         });
