@@ -79,7 +79,10 @@ pub(super) fn stream(stream: Stream, input: &[u8], env: &Env) {
     if session.gets(Check::Cuts) || session.gets(Check::InPlace) {
         independent_of_arrival(session, &lenient, &etcd, env);
     }
-    if session.gets(Check::InPlace) && stream == Stream::MsgAppV2 {
+    // Long lists are too rare to leave this check to chance.
+    let has_long_list =
+        etcd.frames.iter().any(|it| (128..2048).contains(&it.message.entries.len()));
+    if (session.gets(Check::InPlace) || has_long_list) && stream == Stream::MsgAppV2 {
         in_place::check(session, &lenient, &etcd, env);
         in_place::check(session, config, &decode(session, config, whole, env), env);
     }
