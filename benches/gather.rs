@@ -1,10 +1,11 @@
 //! Measures from which size a payload should be queued by reference instead of copied. This
 //! justifies `SHARE_BYTES_MIN`.
 //!
-//! It prints two tables, with medians over rounds in which the ways alternate:
+//! It prints three tables, with medians over rounds in which the ways alternate:
 //!
 //! - over a loopback TCP connection: the time for an entry until the reader has it, and the CPU
 //!   time of both ends;
+//! - the same CPU time for short batches, which shows from how many slices on joining them pays;
 //! - without a socket: the time to queue an entry and remove it.
 //!
 //! Payloads are hot (one batch is sent repeatedly) or cold (more than fits into any cache). Each is
@@ -310,6 +311,21 @@ fn sockets(extent: &Extent) -> std::io::Result<()> {
     Ok(())
 }
 
+fn short_batches(extent: &Extent) -> std::io::Result<()> {
+    println!("loopback TCP, hot payloads of 1 KiB, ns an entry: CPU of both ends");
+    println!("{:>8} {:>10} {:>10}", "slices", "copy", "gather");
+    let (mut loopback, mut queue) = (Loopback::new()?, Queue::default());
+    for batch in [2, 4, 8, 16, 32, 64] {
+        let list = (0..batch).map(|_| payload(1, 1 << 10)).collect();
+        let mut payloads = Payloads { list, next: 0, batch };
+        let [copy, gather] = rounds(extent, [WAYS[0], WAYS[2]], |way| {
+            loopback.send(&mut payloads, &mut queue, way, extent.bytes)
+        });
+        println!("{:>8} {:>10.0} {:>10.0}", 2 * batch, copy.cpu_ns, gather.cpu_ns);
+    }
+    Ok(())
+}
+
 fn queues(extent: &Extent) {
     println!("queue only, ns an entry: to queue it and to let go of it");
     println!("{:>8} {:>5} {:>10} {:>10}", "bytes", "", "copy", "reference");
@@ -338,6 +354,8 @@ fn main() -> std::io::Result<()> {
     };
     check();
     sockets(&extent)?;
+    println!();
+    short_batches(&extent)?;
     println!();
     queues(&extent);
     Ok(())
