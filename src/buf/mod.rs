@@ -19,7 +19,7 @@
 //!
 //! | what is copied | when | why, and what was measured |
 //! |---|---|---|
-//! | the unparsed rest of a full block | always, once for each block | A payload must be contiguous. Reads end with an item from 1/16 of a block on, so such an item is seldom moved: 37 B for each entry of 64 KiB (commit 5b4a7017). The fraction itself is an estimate. |
+//! | the unparsed rest of a full block | always, once for each block | A payload must be contiguous. Reads end with an item from 1/16 of a block on. Up to 4.3 % of the payload is moved just below that size, and 0.7 % above it (`tests/integration/zero_copy.rs`). |
 //! | an item that is longer than a block | always when it outgrows its block | An announced length must not reserve memory. Its block doubles, so less than twice its size is moved. In a series of 1 MiB items, that falls below 8 KiB for each (`tests/integration/zero_copy.rs`). |
 //! | a received payload of up to 1 KiB | if less than 1/4 of its block is payload | It would pin the block. 16 MiB of heartbeats pin 2.6 MB instead of 16.8 MB; see [`COPY_OUT_FRACTION`]. Both limits bound the pinned memory, and are not tuned for speed. |
 //! | a payload to write, and all prefixes | below 4 KiB, or below 1 KiB in a backlog | At 256 B a copy takes 61 ns and a reference 157 ns. Both are equal from 1 to 2 KiB (`benches/gather.rs`); see [`SHARE_BYTES_MIN`]. |

@@ -127,12 +127,12 @@ fn moves_a_payload_longer_than_a_block_less_than_twice() {
     assert!(received.stats().moved_bytes < 2 * data.len() as u64, "{:?}", received.stats());
 }
 
-#[test]
-fn moves_little_of_a_series_of_payloads_longer_than_a_block() {
-    let data = [payload(1 << 20)];
+/// Receives `count` frames with one payload each. Returns how many bytes were moved up to each frame.
+fn moved_in_series(count: u64, payload_bytes: usize) -> Vec<u64> {
+    let data = [payload(payload_bytes)];
     let mut encoder = msgappv2::Encoder::new(CodecConfig::default());
     let mut queue = WriteQueue::new();
-    for index in 10..30 {
+    for index in 10..10 + count {
         encoder.encode(&app(index, &data), &mut queue).unwrap();
     }
     let mut stream = queue.copy_to_bytes(queue.len());
@@ -149,6 +149,24 @@ fn moves_little_of_a_series_of_payloads_longer_than_a_block() {
             moved.push(received.stats().moved_bytes);
         }
     }
+    moved
+}
+
+#[test]
+fn moves_less_once_a_payload_takes_a_sixteenth_of_a_block() {
+    // The share depends on where the blocks end, so this takes the worst of several sizes.
+    let [below, above] = [32, 16].map(|fraction| {
+        let start = PoolConfig::default().block_bytes / fraction;
+        let sizes = (start..2 * start).step_by(start / 11 + 1);
+        let per_mille = sizes.map(|len| 1000 * moved_in_series(200, len)[199] / (200 * len as u64));
+        per_mille.max().unwrap()
+    });
+    assert_eq!((below, above), (43, 7), "thousandths of the payload are moved");
+}
+
+#[test]
+fn moves_little_of_a_series_of_payloads_longer_than_a_block() {
+    let moved = moved_in_series(20, 1 << 20);
     // The first payloads make the pool allocate a block of their size.
     assert!(moved[19] - moved[9] < 10 * (8 << 10), "{moved:?}");
 }
