@@ -2,6 +2,7 @@
 //!
 //! Replacing a member destroys its data. So only damage gets that advice.
 
+use super::data_dir::LostLog;
 use super::remains::Remains;
 use raftwire_consensus::{NodeError, OtherVoter};
 use raftwire_storage::snap::SnapError;
@@ -94,8 +95,14 @@ pub(super) fn with_advice(error: &NodeError, is_alone: Option<bool>, remains: Re
     format!("{error}. {warning}{advice}")
 }
 
-const fn is_in_log(error: &NodeError) -> bool {
-    matches!(error, NodeError::Wal(_) | NodeError::EntriesLost { .. })
+fn is_in_log(error: &NodeError) -> bool {
+    match error {
+        // Other errors of this kind may mean an intact database that is too old, or of another cluster.
+        NodeError::OpenState(error) => {
+            matches!(error.get_ref(), Some(cause) if cause.is::<LostLog>())
+        }
+        _ => matches!(error, NodeError::Wal(_) | NodeError::EntriesLost { .. }),
+    }
 }
 
 /// Returns the kind of a fault of the data directory. `InvalidData` is lost or damaged data.
@@ -158,6 +165,18 @@ mod tests {
             assert!(with_advice(&lost, is_alone, Remains::DamagedDatabase).contains("damaged too"));
             let text = with_advice(&lost, is_alone, Remains::UncheckedDatabase);
             assert!(text.contains("no checksums"), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_database_is_offered_only_if_the_log_is_at_fault() {
+        let lost = io::Error::new(ErrorKind::InvalidData, LostLog("no log".to_owned()));
+        let foreign = io::Error::new(ErrorKind::InvalidData, "of another cluster");
+        for (error, is_offered) in [(lost, true), (foreign, false)] {
+            let error = NodeError::OpenState(error);
+            let text = with_advice(&error, Some(true), Remains::UncheckedDatabase);
+            assert_eq!(text.contains("--skip-hash-check"), is_offered, "{text}");
+            assert_eq!(text.contains("no checksums"), is_offered, "{text}");
         }
     }
 }

@@ -77,6 +77,11 @@ pub(super) struct Checked {
     is_from_etcd: bool,
 }
 
+/// The log is missing, or ends before the database does.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct LostLog(pub(super) String);
+
 /// Returns the directory of the snapshots and the database.
 pub(super) fn snap_dir(config: &Config) -> PathBuf {
     config.data_dir().join("member/snap")
@@ -170,7 +175,11 @@ impl DataDir {
         let may_be_copy = loss.is_none() && database.as_ref().is_some_and(|it| !it.is_from_etcd);
         let has_no_leader = self.is_forced && !may_be_copy || log.is_alone(&snapshot) == Some(true);
         if index > last && (has_no_leader || (is_unfounded && index > 1)) {
-            return Err(lost(format!(
+            // The lost entries may have added members.
+            if members.len() > 1 {
+                self.is_alone = Some(false);
+            }
+            return Err(lost_log(format!(
                 "the log lost the committed entries {} to {index}, which the database has: \
                 adjusted commit index is ahead of the last WAL entry",
                 last + 1
@@ -268,7 +277,7 @@ impl DataDir {
             let removed = |found| WalError::SegmentsRemoved { dir: self.wal.clone(), found };
             return names.pop().map_or(Ok(()), |found| Err(removed(found).into()));
         }
-        Err(lost(format!(
+        Err(lost_log(format!(
             "the member has already been bootstrapped, but {wal} has no log. Check --wal-dir: it \
             must name the folder with the .wal files. The rest applies only if they are lost"
         )))
@@ -297,6 +306,11 @@ fn refusal(text: String) -> NodeError {
 /// Returns the error for data that is lost.
 fn lost(text: String) -> NodeError {
     NodeError::OpenState(io::Error::new(ErrorKind::InvalidData, text))
+}
+
+/// Returns the error for a log that lacks entries of the database.
+fn lost_log(text: String) -> NodeError {
+    NodeError::OpenState(io::Error::new(ErrorKind::InvalidData, LostLog(text)))
 }
 
 /// Checks the database in a file. Returns `None` if there is none yet.

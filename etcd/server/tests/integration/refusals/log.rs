@@ -1,6 +1,6 @@
 //! A member whose log has lost durable records does not start, and `check` says the same.
 
-use crate::support::{Program, Site, check_dir, until};
+use crate::support::{Program, Site, check_dir, until, voter_request};
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::wal::{RecordKind, WITNESS_NAME, WalReader};
 use rustix::process::Signal;
@@ -90,6 +90,34 @@ fn a_damaged_log_and_a_damaged_database_do_not_replace_each_other() {
     let output = assert_refused(&site, &["db is damaged too", "restore a backup"]);
     assert!(!output.contains("--skip-hash-check") && !output.contains("db away"), "{output}");
     assert!(fs::read(database(&site)).unwrap() == before);
+}
+
+#[test]
+fn a_database_that_is_ahead_of_its_log_is_offered_only_to_the_only_member() {
+    let site = Site::alone(&[]);
+    put(&site, 1);
+    site.end(Signal::TERM);
+    let [wal, old, new] = ["member/wal", "old", "new"].map(|name| site.data_dir().join(name));
+    assert!(Command::new("cp").arg("-r").args([&wal, &old]).status().unwrap().success());
+    site.start(Program::Raftwire);
+    put(&site, 3);
+    site.end(Signal::TERM);
+    fs::rename(&wal, &new).unwrap();
+    assert_refused(&site, &["Check --wal-dir", "--skip-hash-check"]);
+    fs::rename(&old, &wal).unwrap();
+    assert_refused(&site, &["which the database has", "--skip-hash-check"]);
+
+    fs::rename(&wal, &old).unwrap();
+    fs::rename(&new, &wal).unwrap();
+    site.start(Program::Raftwire);
+    put(&site, 1);
+    let other = Site::new("other");
+    site.change("Cluster/MemberAdd", voter_request(other.peer_url()));
+    site.end(Signal::TERM);
+    fs::remove_dir_all(&wal).unwrap();
+    fs::rename(&old, &wal).unwrap();
+    let output = assert_refused(&site, &["which the database has", "If the other members"]);
+    assert!(!output.contains("--skip-hash-check"), "{output}");
 }
 
 #[test]
