@@ -48,16 +48,33 @@ def loads_of_report:
         | select(.by.raftwire)
         | .place = .input + (if .part == "commit" or .part == "client" or .medium == "TLS" then ", \(.medium)" else "" end));
 
+def load_key: [.operation, .place] | tojson;
+
+def goal_key: .promise | sub(",? at worst [^:]*"; "");
+
+# Keeps each load and its losses only in the newest report that has the load. So a ratio never mixes two runs.
+# The variants of `embed` repeat one of its loads, and never replace that load.
+def without_replaced:
+    sort_by((.name | startswith("embed-") | not), .run.started_unix_s) as $oldest_first
+    | ([$oldest_first[] | {(.loads[] | load_key): .file}] | add) as $source
+    | map(.file as $file | ([$source[.loads[] | load_key]] - [$file]) as $newer
+        | reduce ("loads", "losses", "unclear_losses") as $list (.; .[$list] |= map(select(($source[load_key] // $file) == $file)))
+        # A verdict names no load, so its goal identifies it.
+        | if .name != "" then . else
+            [$oldest_first[] | select(.file | IN($newer[])) | .verdicts[] | select(.outcome != "no_figure") | goal_key] as $goals
+            | .verdicts |= map(select(goal_key | IN($goals[]) | not)) end);
+
 # Reads all input files. The main report has only a date as its name, and comes first.
+# A word in place of the date counts as a date.
 # Of files that differ only in their date, the last one counts.
 def reports:
     [inputs | .file = (input_filename | sub(".*/"; "")) | .loads = loads_of_report
         | .name = (.file | rtrimstr(".json") | sub("^([0-9-]{10}|[^-]+)-?"; ""))]
     | group_by(.name) | map(.[-1])
-    | if .[0].name == "" and any(.[0].rows[]; .contender | startswith("etcd")) then .
+    | if .[0].name == "" and any(.[0].rows[]; .contender | startswith("etcd")) then without_replaced
     else error("there is no main report with etcd: run measure.sh") end;
 
-# The loads of all reports. If two reports have a load, the first counts, so a ratio never mixes two runs.
+# The loads of all reports.
 def loads: [.[].loads[]] | groups([.operation, .place]) | map(.[0]);
 
 def load($operation; $place):

@@ -4,10 +4,11 @@
 #     publish.sh [perf/reports/NAME.json...]
 #
 # Of reports that differ only in their date, it takes the one that is named, or else the newest.
+# A file without a date counts only if it is named.
 # RAFTWIRE may name a built command `raftwire` of this checkout.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-reports=(perf/reports/*.json "$@") replace=(perf/reports/*-replace.txt)
+reports=(perf/reports/[0-9][0-9][0-9][0-9]-??-??*.json "$@") replace=(perf/reports/*-replace.txt)
 [ -f "${replace[-1]}" ] || { echo "publish.sh: perf/reports needs a DATE-replace.txt" >&2 && exit 1; }
 new=$(mktemp -d)
 trap 'rm -r "$new"' EXIT
