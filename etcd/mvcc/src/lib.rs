@@ -62,6 +62,11 @@
 //! needs stored pairs: for a single key, a previous pair, or a value or lease to keep. It reads a range
 //! under the lock only if it changes keys of that range both before and after it, or if it has
 //! more than 1024 requests.
+//!
+//! # Exhaustive enums
+//!
+//! The enums without `#[non_exhaustive]` were released that way. Callers may match all their variants,
+//! so these enums get neither that attribute nor a new variant.
 
 // The layers, from the top. No module imports one of a higher layer.
 //
@@ -72,13 +77,12 @@
 // 4. What the main lock protects: state.
 // 5. The parts of the state and of the store: compaction, deletions, hash, hub, index, lease, loans,
 //    unsaved.
-// 6. Plain data and helpers: check, chunks, counts, error, key_range, lock, messages, raft_thread, revision, row, schema.
+// 6. Plain data and helpers: check, counts, error, key_range, lock, messages, raft_thread, revision, row, schema, split_list.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
 mod check;
-mod chunks;
 mod clean_up;
 mod commit;
 mod compaction;
@@ -118,6 +122,7 @@ mod row;
 mod saved_versions;
 mod schema;
 mod settle;
+mod split_list;
 mod state;
 mod store;
 mod survivors;

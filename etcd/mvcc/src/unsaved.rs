@@ -1,12 +1,12 @@
 //! Changes that are not in the file yet.
 
-use crate::chunks::Chunks;
 use crate::deletions::Deletions;
 use crate::index::hint;
 use crate::loans::Loan;
 use crate::revision::{ROW_KEY_BYTES_MAX, Revision, RowKey};
 use crate::row::Row;
 use crate::schema;
+use crate::split_list::SplitList;
 use bytes::{Bytes, BytesMut};
 use raftwire_bolt::Batch;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use std::sync::{Arc, Weak};
 #[derive(Debug, Default)]
 pub(crate) struct Unsaved {
     /// The changes of keys, in the order of their revisions.
-    changes: Chunks<Change>,
+    changes: SplitList<Change>,
     /// The rows that the compaction removed.
     removed: Vec<RowKey>,
     /// The changes of other buckets. `None` deletes the key.

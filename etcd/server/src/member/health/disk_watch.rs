@@ -33,12 +33,12 @@ pub(crate) struct Waits {
     pub(crate) database: Duration,
 }
 
-/// The record of a disk's operations. Each file of a [watched disk](Self::watch) refers to it.
+/// The activity of a disk. Each file of a [watched disk](Self::watch) refers to it.
 #[derive(Debug, Default)]
-pub(crate) struct DiskWatch(Mutex<Records>);
+pub(crate) struct DiskWatch(Mutex<Activity>);
 
 #[derive(Debug, Default)]
-struct Records {
+struct Activity {
     /// The operations in progress, with their start times. Each thread has at most one operation.
     running: Vec<(Operation, Instant)>,
     syncs: SyncTimes,
@@ -56,16 +56,16 @@ impl Operation {
 }
 
 impl DiskWatch {
-    fn records(&self) -> MutexGuard<'_, Records> {
+    fn activity(&self) -> MutexGuard<'_, Activity> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn run<T>(&self, operation: Operation, work: impl FnOnce() -> T) -> T {
         let begin = Instant::now();
-        self.records().running.push((operation, begin));
+        self.activity().running.push((operation, begin));
         let result = work();
         let end = Instant::now();
-        let Records { running, syncs, last_stall, .. } = &mut *self.records();
+        let Activity { running, syncs, last_stall, .. } = &mut *self.activity();
         if let Some(position) = running.iter().position(|it| *it == (operation, begin)) {
             running.swap_remove(position);
         }
@@ -79,22 +79,22 @@ impl DiskWatch {
     }
 
     pub(super) fn set_database_error(&self, kind: ErrorKind) {
-        self.records().database_error = Some(kind);
+        self.activity().database_error = Some(kind);
     }
 
     /// Returns the last I/O error of a database file. The store keeps only the text of that error.
     pub(crate) fn database_error(&self) -> Option<ErrorKind> {
-        self.records().database_error
+        self.activity().database_error
     }
 
     pub(crate) fn has_stalled_lately(&self) -> bool {
         self.waits().any >= STALL
-            || self.records().last_stall.is_some_and(|end| end.elapsed() < STALL_MEMORY)
+            || self.activity().last_stall.is_some_and(|end| end.elapsed() < STALL_MEMORY)
     }
 
     pub(crate) fn waits(&self) -> Waits {
         let (now, mut waits) = (Instant::now(), Waits::default());
-        for &(operation, begin) in &self.records().running {
+        for &(operation, begin) in &self.activity().running {
             let waited = (now - begin).saturating_sub(operation.transfer_time());
             waits.any = waits.any.max(waited);
             if operation == Operation::Database {
@@ -107,6 +107,6 @@ impl DiskWatch {
     /// Returns the durations of the log's recent syncs, or `None` if the log was idle.
     pub(crate) fn syncs(&self) -> Option<SyncTimes> {
         let now = Instant::now();
-        self.records().syncs.at(now)
+        self.activity().syncs.at(now)
     }
 }
