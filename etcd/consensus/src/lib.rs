@@ -7,6 +7,11 @@
 //!
 //! Each module uses only the modules below it. This crate never decodes the requests of the
 //! [`StateMachine`].
+//!
+//! # Exhaustive enums
+//!
+//! The enums without `#[non_exhaustive]` were released that way. Callers may match all their variants,
+//! so these enums get neither that attribute nor a new variant.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]

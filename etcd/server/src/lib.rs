@@ -33,6 +33,11 @@
 //! api
 //! program
 //! ```
+//!
+//! # Exhaustive enums
+//!
+//! The enums without `#[non_exhaustive]` were released that way. Callers may match all their variants,
+//! so these enums get neither that attribute nor a new variant.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]

@@ -22,6 +22,8 @@
 //!
 //! With the features, a crate's tests compile only the crates that they use. `raftwire-memberkit` has the tools that need
 //! the server.
+//!
+//! The enums are exhaustive, because only this repository uses the crate.
 
 #![deny(unsafe_code)]
 #![allow(
