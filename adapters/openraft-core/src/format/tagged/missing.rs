@@ -5,13 +5,13 @@ use super::outline::{Field, Outline};
 use super::*;
 use std::collections::{HashMap, HashSet};
 
-/// Returns the fields of `sent` that `kept` may lack. Each outline comes with its bytes.
+/// Returns the fields of `sent` that `kept` may lack.
 pub(super) fn missing<'o, 'a>(
-    (sent, bytes): (&'o Outline<'a>, &[u8]),
-    (kept, written): (&Outline<'_>, &[u8]),
+    sent: &'o Outline<'a>,
+    kept: &Outline<'_>,
     names: &Names,
 ) -> Vec<&'o Field<'a>> {
-    let (sent_places, kept_places) = (places(sent, bytes, names), places(kept, written, names));
+    let (sent_places, kept_places) = (places(sent, names), places(kept, names));
     let surplus = |key: fn(&Place) -> u64| {
         let mut counts = HashMap::<u64, isize>::new();
         sent_places.iter().for_each(|it| *counts.entry(key(it)).or_default() += 1);
@@ -23,8 +23,8 @@ pub(super) fn missing<'o, 'a>(
     // One type may add a field that another type at the same path drops. Then only the position shows the loss.
     // A map that has only moved, as in a `HashSet`, has lost nothing.
     let is_missing = |field: &Field<'_>, place: &Place| {
-        paths[&place.path] > 0
-            || (contents[&place.content] > 0 && !positions.contains(&field.position))
+        paths.get(&place.path) > Some(&0)
+            || (contents.get(&place.content) > Some(&0) && !positions.contains(&field.position))
     };
     let fields = sent.fields.iter().zip(&sent_places);
     fields.filter(|(field, place)| is_missing(field, place)).map(|(field, _)| field).collect()
@@ -40,12 +40,13 @@ struct Place {
 }
 
 /// Returns the place of each field.
-fn places(outline: &Outline<'_>, bytes: &[u8], names: &Names) -> Vec<Place> {
+#[allow(clippy::indexing_slicing, reason = "the outline has numbered its own maps and fields")]
+fn places(outline: &Outline<'_>, names: &Names) -> Vec<Place> {
     let of_type = |name: &str| if names.contains(name) { hash(name) } else { 0 };
     let mut maps = vec![Place::default(); outline.parents.len()];
     for field in &outline.fields {
         let (map, name) = (&mut maps[field.map], of_type(field.name));
-        let scalar = match &bytes[bytes.len() - field.left.0..bytes.len() - field.left.1] {
+        let scalar = match field.value {
             [LIST | MAP, ..] => 0,
             value => hash(value),
         };

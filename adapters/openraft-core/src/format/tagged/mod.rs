@@ -6,6 +6,17 @@
 //! Structs and enums have the shapes that they have in JSON. Numbers and lengths are varints.
 //!
 //! A type that is made for JSON may expect JSON's forms, such as a list of numbers for bytes. The module `choice` detects that.
+//!
+//! ```text
+//! 0d    09 01 61    0c 02       05 ac 02       04     0e    0e
+//! MAP   STRING "a"  LIST of 2   POSITIVE 300   TRUE   END   END
+//! ```
+//!
+//! ```
+//! # use raftwire_openraft_core::{Format, Serde};
+//! let value = std::collections::BTreeMap::from([('a', (300, true))]);
+//! assert_eq!(format!("{:x}", Serde::encode(&value).unwrap()), "0d0901610c0205ac02040e0e");
+//! ```
 
 mod bulk;
 mod choice;
@@ -14,12 +25,16 @@ mod digest;
 mod drawn;
 #[cfg(feature = "__fuzzing")]
 pub(super) mod fuzzing;
+#[deny(clippy::indexing_slicing)]
 mod missing;
+#[deny(clippy::indexing_slicing)]
 mod outline;
+#[deny(clippy::indexing_slicing)]
 mod read;
 #[cfg(test)]
 mod tests;
 mod text_key;
+#[deny(clippy::indexing_slicing)]
 mod unknown;
 #[cfg(test)]
 mod versions;

@@ -41,8 +41,10 @@ pub(super) struct Field<'a> {
     pub(super) map: usize,
     /// The value, if it is a string.
     pub(super) text: Option<&'a str>,
-    /// How many bytes are left before the value, and after it.
-    pub(super) left: (usize, usize),
+    /// The encoded value.
+    pub(super) value: &'a [u8],
+    /// How many bytes are left after the value.
+    pub(super) left: usize,
     /// How many bytes of a run follow the value.
     pub(super) run: u8,
 }
@@ -75,7 +77,7 @@ impl<'a> Outline<'a> {
             Some(NONE) => JSON_SCALARS,
             _ => return Ok(()),
         };
-        self.doubts.push(((style, &start[..start.len() - reader.bytes.len()]), at));
+        self.doubts.push(((style, reader.since(start)?), at));
         Ok(())
     }
 
@@ -106,24 +108,26 @@ impl<'a> Outline<'a> {
         Ok(())
     }
 
+    #[allow(clippy::indexing_slicing, reason = "the outline has numbered its own maps and fields")]
     fn entry(&mut self, reader: &mut Reader<'a>, map: usize, at: Position) -> Result {
         if !reader.skip(STRING) {
             let (parent, start) = (self.parents[map], reader.bytes);
             self.doubts.push(((KEYS_AS_TEXT, &[]), at));
             self.value(reader, parent, at)?;
-            let key = &start[..start.len() - reader.bytes.len()];
+            let key = reader.since(start)?;
             return self.value(reader, parent, mix(at, hash(key)));
         }
-        let (name, index, before) = (reader.string()?, self.fields.len(), reader.bytes.len());
+        let (name, index, before) = (reader.string()?, self.fields.len(), reader.bytes);
         let position = mix(at, hash(name));
-        self.fields.push(Field { name, position, map, text: None, left: (0, 0), run: 0 });
+        self.fields.push(Field { name, position, map, text: None, value: &[], left: 0, run: 0 });
         if reader.skip(STRING) {
             self.fields[index].text = Some(reader.string()?);
         } else {
             self.value(reader, Some(index), position)?;
         }
-        (self.fields[index].left, self.fields[index].run) =
-            ((before, reader.bytes.len()), reader.run);
+        let field = &mut self.fields[index];
+        field.value = reader.since(before)?;
+        (field.left, field.run) = (reader.bytes.len(), reader.run);
         Ok(())
     }
 }

@@ -64,6 +64,17 @@ impl<'a> Reader<'a> {
         Self { bytes, reservable: bytes.len(), depth_max, ..Self::default() }
     }
 
+    /// Returns the bytes at these offsets, and does not consume them.
+    pub(super) fn between(&self, start: usize, end: usize) -> Result<&'a [u8]> {
+        self.bytes.get(start..end).ok_or_else(|| Error::custom(TRUNCATED))
+    }
+
+    /// Returns the bytes that were consumed since `earlier` was left.
+    pub(super) fn since(&self, earlier: &'a [u8]) -> Result<&'a [u8]> {
+        let len = earlier.len().checked_sub(self.bytes.len());
+        len.and_then(|len| earlier.get(..len)).ok_or_else(|| Error::custom(TRUNCATED))
+    }
+
     /// Returns the next tag.
     #[inline]
     pub(super) fn peek(&self) -> Option<u8> {
@@ -87,11 +98,12 @@ impl<'a> Reader<'a> {
 
     #[inline]
     pub(super) fn number(&mut self) -> Result<u128> {
-        let mut number = 0_u64;
-        for (at, byte) in self.bytes.iter().take(9).enumerate() {
+        let (mut number, mut bytes) = (0_u64, self.bytes.iter());
+        for at in 0..9 {
+            let Some(byte) = bytes.next() else { break };
             number |= u64::from(byte & 0x7f) << (7 * at);
             if *byte < 0x80 {
-                self.bytes = &self.bytes[at + 1..];
+                self.bytes = bytes.as_slice();
                 return Ok(number.into());
             }
         }
@@ -136,12 +148,12 @@ impl<'a> Reader<'a> {
     #[inline(always)]
     fn skip_name(&mut self, name: &str) -> bool {
         let [STRING, len @ ..0x80, rest @ ..] = self.bytes else { return false };
-        let is_name =
-            self.run == 0 && usize::from(*len) == name.len() && rest.starts_with(name.as_bytes());
-        if is_name {
-            self.bytes = &rest[name.len()..];
+        if self.run > 0 || usize::from(*len) != name.len() {
+            return false;
         }
-        is_name
+        let Some(rest) = rest.strip_prefix(name.as_bytes()) else { return false };
+        self.bytes = rest;
+        true
     }
 
     pub(super) fn nested<T>(

@@ -11,7 +11,7 @@ use super::choice::{Choice, choose, unmarked};
 use super::digest::{Names, Shape, shape};
 use super::missing::missing;
 use super::outline::{Field, Outline, TUPLE_MAX};
-use super::read::read_as;
+use super::read::{Reader, read_as};
 use super::*;
 use serde::Serialize;
 use serde::de::{DeserializeOwned, Error as _};
@@ -74,7 +74,8 @@ fn refuse_unknown(
         Err(_) => Ok(true),
     };
     let mut budget = bytes.len().saturating_mul(PROBED_TIMES).saturating_add(SPARE_BYTES);
-    for field in missing((&sent, bytes), (&kept, &whole.written), &whole.shape.names) {
+    let reader = Reader::new(bytes, depth_max);
+    for field in missing(&sent, &kept, &whole.shape.names) {
         let name = field.name;
         let mut spend = |len: usize| {
             budget = budget.checked_sub(len).ok_or_else(|| {
@@ -85,9 +86,10 @@ fn refuse_unknown(
             })?;
             Ok::<_, Error>(())
         };
-        let (start, end) = (bytes.len() - field.left.0, bytes.len() - field.left.1);
-        let (before, after) = excerpt(bytes, &collections, start, end);
-        let short = [&before, &bytes[start..end], &after].concat();
+        let end = bytes.len() - field.left;
+        let start = end - field.value.len();
+        let (before, after) = excerpt(&reader, &collections, start, end)?;
+        let short = [&before, field.value, &after].concat();
         if short.len() < bytes.len() {
             spend(short.len())?;
             // An untagged enum may read the excerpt as another variant. Then the excerpt proves nothing.
@@ -99,7 +101,8 @@ fn refuse_unknown(
             }
         }
         spend(bytes.len())?;
-        if !notices(&with_nonsense(&bytes[..start], field, &bytes[end..]), whole)? {
+        let (before, after) = (reader.between(0, start)?, reader.between(end, bytes.len())?);
+        if !notices(&with_nonsense(before, field, after), whole)? {
             return Err(Error::custom(format_args!("unknown field `{name}`")));
         }
     }
@@ -107,6 +110,7 @@ fn refuse_unknown(
 }
 
 /// Returns the offsets of the items, and of their end, for each long list or map that is not a struct. The result is sorted.
+#[allow(clippy::indexing_slicing, reason = "the outline has numbered its own maps and fields")]
 fn collections(outline: &Outline<'_>, len: usize, names: &Names) -> Vec<Vec<usize>> {
     let mut named = vec![0; outline.parents.len()];
     outline.fields.iter().filter(|it| names.contains(it.name)).for_each(|it| named[it.map] += 1);
@@ -120,40 +124,41 @@ fn collections(outline: &Outline<'_>, len: usize, names: &Names) -> Vec<Vec<usiz
 
 /// Returns the bytes before `start` and after `end`. Of each collection they have only the item around these offsets.
 fn excerpt(
-    bytes: &[u8],
+    reader: &Reader<'_>,
     collections: &[Vec<usize>],
     start: usize,
     end: usize,
-) -> (Vec<u8>, Vec<u8>) {
+) -> Result<(Vec<u8>, Vec<u8>)> {
     let (mut before, mut after) = (Vec::new(), Vec::new());
     // The offsets between which the later items of each enclosing collection lie. The innermost one is last.
     let mut gaps = Vec::new();
     let next = |at: usize, limit: usize| {
-        let items = collections.get(collections.partition_point(|it| it[0] < at))?;
-        (items[0] < limit).then_some((items, items[items.len() - 1]))
+        let items = collections.get(collections.partition_point(|it| it.first() < Some(&at)))?;
+        let (first, last) = (*items.first()?, *items.last()?);
+        (first < limit).then_some((items, first, last))
     };
     let (mut at, mut from) = (0, 0);
-    while let Some((items, last)) = next(from, start) {
-        before.extend_from_slice(&bytes[at..items[0]]);
+    while let Some((items, first, last)) = next(from, start) {
+        before.extend_from_slice(reader.between(at, first)?);
         at = last;
-        if start < last {
-            let index = items.partition_point(|it| *it <= start);
-            at = items[index - 1];
-            gaps.push((items[index], last));
+        let index = items.partition_point(|it| *it <= start);
+        if let Some(&[item_start, item_end]) = items.get(index - 1..=index) {
+            at = item_start;
+            gaps.push((item_end, last));
         }
         from = at + 1;
     }
-    before.extend_from_slice(&bytes[at..start]);
+    before.extend_from_slice(reader.between(at, start)?);
     at = end;
-    for (limit, resume) in gaps.into_iter().rev().chain([(bytes.len(), 0)]) {
-        while let Some((items, last)) = next(at + 1, limit) {
-            after.extend_from_slice(&bytes[at..items[0]]);
+    for (limit, resume) in gaps.into_iter().rev().chain([(reader.bytes.len(), 0)]) {
+        while let Some((_, first, last)) = next(at + 1, limit) {
+            after.extend_from_slice(reader.between(at, first)?);
             at = last;
         }
-        after.extend_from_slice(&bytes[at..limit]);
+        after.extend_from_slice(reader.between(at, limit)?);
         at = resume;
     }
-    (before, after)
+    Ok((before, after))
 }
 
 fn with_nonsense(before: &[u8], field: &Field<'_>, after: &[u8]) -> Vec<u8> {
