@@ -1,4 +1,5 @@
 //! The two ways to send a snapshot. The transport carries a chunk as it carries a whole snapshot.
+//! "Chunk" is openraft's word for a part of a snapshot. It does not mean HTTP's chunk here.
 //!
 //! Each chunk costs a connection and three round trips. So the sender makes its chunks as long as the node allows, and neither
 //! side holds one in memory. The receiver cuts a chunk into pieces of `snapshot_max_chunk_size` for openraft.

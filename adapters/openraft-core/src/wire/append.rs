@@ -4,6 +4,23 @@
 //!
 //! In steady state all log ids of an append are those of its leader. Then the message has no context, and takes the
 //! compact frame. Ids that are not numbers always need a context.
+//!
+//! This answer to 7 requests accepts the log up to entry 9, which node 2 wrote in term 3:
+//!
+//! ```text
+//! 08 04   10 00   18 02   20 00   28 03      30 0a   40 07    50 00 58 00 68 00
+//! ANSWER  to      from    term    log_term   index   commit   fields of 0
+//!         call    node 2          term 3     9 + 1   count
+//! ```
+//!
+//! The adapters' test `writes_the_bytes_that_running_nodes_expect` writes these bytes, and those of two appends.
+//!
+//! ```
+//! # use raftwire::raftpb::{Message, Wire};
+//! let bytes = b"\x08\x04\x10\0\x18\x02\x20\0\x28\x03\x30\x0a\x40\x07\x50\0\x58\0\x68\0";
+//! let answer = Message::decode(&bytes::Bytes::from_static(bytes)).unwrap();
+//! assert_eq!((answer.from.0, answer.log_term, answer.index, answer.commit), (2, 3, 10, 7));
+//! ```
 
 use super::details::{Details, Hint, decode, encode};
 use super::parts::{OTHER_TYPES, check_leader, check_sender, term};

@@ -1,4 +1,16 @@
 //! Writes and reads that are forwarded, and their answers. The request of a single write is only the command.
+//!
+//! The test `a_batch_has_the_drawn_bytes` checks this batch of two commands, and its answers:
+//!
+//! ```text
+//! request   0a 01 61      0a 01 62      10 40
+//!           command "a"   command "b"   bytes_max 64
+//!
+//! answers   07       1a 02 18 09       22 01 78       04       0a 02 6e 6f
+//!           length   log_id, index 9   response "x"   length   refusal "no"
+//! ```
+//!
+//! The answers travel in parts, and `forwarder/parts.rs` ends each part with a ticket of 8 bytes.
 
 use super::details::LogId;
 use super::{Codec, one_line};
@@ -105,5 +117,25 @@ impl<R: Release> Codec<R> {
 
     pub(crate) fn read_written(&self, answer: Answer) -> Result<(R::LogId, Bytes), BoxError> {
         Ok((self.read_log_id(answer.log_id)?.ok_or("it has no log id")?, answer.response))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::BytesMut;
+
+    #[test]
+    fn a_batch_has_the_drawn_bytes() {
+        let writes = Writes { commands: vec!["a".into(), "b".into()], bytes_max: 64 };
+        assert_eq!(format!("{:x}", Bytes::from(writes.encode_to_vec())), "0a01610a01621040");
+
+        let log_id = Some(LogId { index: 9, ..LogId::default() });
+        let written = Answer { log_id, response: "x".into(), ..Answer::default() };
+        let mut answers = BytesMut::new();
+        for answer in [written, Answer::refused("no".into(), false)] {
+            answer.encode_length_delimited(&mut answers).unwrap();
+        }
+        assert_eq!(format!("{answers:x}"), "071a021809220178040a026e6f");
     }
 }

@@ -2,6 +2,20 @@
 //!
 //! The field `to` of a message is the number of its call, and the transport carries it even in a compact frame. A
 //! reader fails for a message that no correct node writes. An answer that cannot be encoded becomes a [`failure`].
+//!
+//! The field `context` holds the [`Details`], for which a raft message has no fields. This failure has the text "no":
+//!
+//! ```text
+//! 08 04   10 00 .. 58 00   62 04     3a 02 6e 6f     68 00
+//! ANSWER  fields of 0      context   Details.error   vote
+//! ```
+//!
+//! ```
+//! # use raftwire::raftpb::{Dialect, Wire};
+//! # use raftwire_openraft_core::internal::failure;
+//! let bytes = bytes::Bytes::from(failure("no").encode(Dialect::V3_6));
+//! assert_eq!(format!("{bytes:x}"), "08041000180020002800300040005000580062043a026e6f6800");
+//! ```
 
 pub(crate) mod append;
 mod details;
