@@ -115,7 +115,7 @@ pub use raftwire_openraft_core::Postcard;
 #[cfg(feature = "serde")]
 pub use raftwire_openraft_core::Serde;
 pub use raftwire_openraft_core::{
-    BoxError, Error, Format, HostConfig, Method, Packing, Prost, Raw, Strict, member_of,
+    BoxError, Error, ErrorKind, Format, HostConfig, Method, Packing, Prost, Raw, Strict, member_of,
     raise_glibc_thresholds,
 };
 pub use snapshots::{Chunks, Full, Snapshots};

@@ -1,38 +1,115 @@
 //! The error of a call between nodes.
 
+use raftwire::transport::CallErrorKind;
 use std::fmt::{self, Display};
 
 /// Why a write, a read or a call has failed. The text names the node.
 #[derive(Clone, Debug)]
 pub struct Error {
     pub(crate) text: String,
+    kind: ErrorKind,
     may_have_run: bool,
     is_old_peer: bool,
 }
 
+/// The cause of an [`Error`]. It tells whether another attempt can succeed.
+///
+/// [`Error::may_have_run`] tells whether another attempt is safe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum ErrorKind {
+    /// The request would fail again. Correct it, or the address or the setting that the text names.
+    ///
+    /// For example, a command cannot be encoded, is too large, or has a field that the leader does not know.
+    Invalid,
+    /// The raft or the host of this node has stopped. Use another node.
+    Stopped,
+    /// The time has run out, for example because no leader has a quorum. Try again later.
+    Timeout,
+    /// The other node cannot be reached, refuses this node, or is busy. Try again after a pause.
+    ///
+    /// If the error persists, check the address, the secret and the certificates.
+    Unavailable,
+    /// The other node has no handler for the request. Add the handler, or upgrade that node.
+    ///
+    /// If [`Error::is_old_peer`] is true, use the old network.
+    Unsupported,
+    /// The request was taken, but has no usable answer. Check its effect before you repeat it.
+    ///
+    /// For example, the leader was deposed or stopped during a write, or a response cannot be decoded.
+    /// Each error of a handler has this kind, even if the handler could not decode the request.
+    Failed,
+}
+
+impl ErrorKind {
+    pub(crate) const fn of_call(kind: &CallErrorKind) -> Self {
+        use CallErrorKind as Call;
+        match kind {
+            Call::NameTooLong | Call::RequestTooLarge { .. } => Self::Invalid,
+            Call::Stopped => Self::Stopped,
+            Call::Timeout(_) => Self::Timeout,
+            Call::NoHandler | Call::Unsupported => Self::Unsupported,
+            Call::Handler(_) | Call::AnswerTooLarge { .. } => Self::Failed,
+            _ => Self::Unavailable,
+        }
+    }
+}
+
 impl Error {
-    pub(crate) fn new(node: &impl Display, reason: impl Display, may_have_run: bool) -> Self {
-        Self { text: format!("node {node}: {reason}"), may_have_run, is_old_peer: false }
+    pub(crate) fn new(
+        kind: ErrorKind,
+        node: &impl Display,
+        reason: impl Display,
+        may_have_run: bool,
+    ) -> Self {
+        Self { text: format!("node {node}: {reason}"), kind, may_have_run, is_old_peer: false }
+    }
+
+    pub(crate) fn of_call(node: &impl Display, kind: &CallErrorKind, may_have_run: bool) -> Self {
+        Self::new(ErrorKind::of_call(kind), node, kind, may_have_run)
+    }
+
+    pub(crate) fn invalid(node: &impl Display, reason: impl Display) -> Self {
+        Self::new(ErrorKind::Invalid, node, reason, false)
+    }
+
+    pub(crate) fn unavailable(node: &impl Display, reason: impl Display) -> Self {
+        Self::new(ErrorKind::Unavailable, node, reason, false)
+    }
+
+    /// Returns the error for a command that `node` may have applied.
+    pub(crate) fn failed(node: &impl Display, reason: impl Display) -> Self {
+        Self::new(ErrorKind::Failed, node, reason, true)
     }
 
     pub(crate) fn old_peer(node: &impl Display) -> Self {
         let reason = "raftwire does not answer at its address: use the old network";
-        Self { is_old_peer: true, ..Self::new(node, reason, false) }
+        Self { is_old_peer: true, ..Self::new(ErrorKind::Unsupported, node, reason, false) }
     }
 
     /// Returns an error that concerns no other node.
-    pub(crate) fn local(reason: impl Display) -> Self {
-        Self { text: reason.to_string(), may_have_run: false, is_old_peer: false }
+    pub(crate) fn local(kind: ErrorKind, reason: impl Display) -> Self {
+        Self { text: reason.to_string(), kind, may_have_run: false, is_old_peer: false }
+    }
+
+    pub(crate) fn stopped() -> Self {
+        Self::local(ErrorKind::Stopped, "the raft of this node has stopped")
     }
 
     /// Returns an error of this node, after which the command may still be applied.
     pub(crate) fn unknown(reason: impl Display) -> Self {
-        Self { may_have_run: true, ..Self::local(reason) }
+        Self { may_have_run: true, ..Self::local(ErrorKind::Failed, reason) }
+    }
+
+    /// Returns the cause, which tells the caller what to do.
+    #[must_use]
+    pub const fn kind(&self) -> ErrorKind {
+        self.kind
     }
 
     /// Returns whether the command may be applied in spite of the error, now or later. For a call: whether the handler may have run.
     ///
-    /// If this is false, it is safe to try again.
+    /// If this is false, another attempt does no harm. [`kind`](Self::kind) tells whether it can succeed.
     #[must_use]
     pub const fn may_have_run(&self) -> bool {
         self.may_have_run

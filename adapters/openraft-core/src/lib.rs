@@ -50,7 +50,7 @@ mod wire;
 
 pub use allocator::raise_glibc_thresholds;
 pub use config::HostConfig;
-pub use error::Error;
+pub use error::{Error, ErrorKind};
 #[cfg(feature = "postcard")]
 pub use format::Postcard;
 #[cfg(feature = "serde")]

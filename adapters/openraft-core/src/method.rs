@@ -1,7 +1,7 @@
 //! An application's own calls between nodes.
 
 use crate::config::HostConfig;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::format::{BoxError, Coder, Format};
 use crate::host::Host;
 use crate::id::NodeId;
@@ -28,17 +28,24 @@ impl<Q, A> Method<Q, A> {
 
     fn encode(&self, node: &impl Display, request: &Q) -> Result<Bytes, Error> {
         (self.request.encode)(request)
-            .map_err(|it| self.failed(node, format_args!("cannot encode the request: {it}"), false))
+            .map_err(|it| self.invalid(node, format_args!("cannot encode the request: {it}")))
     }
 
     fn decode(&self, node: &impl Display, answer: Result<Bytes, CallError>) -> Result<A, Error> {
-        let answer = answer.map_err(|it| self.failed(node, it.kind, it.may_have_run))?;
-        (self.answer.decode)(answer)
-            .map_err(|it| self.failed(node, format_args!("cannot decode the answer: {it}"), true))
+        let answer = answer.map_err(|it| {
+            Error::new(ErrorKind::of_call(&it.kind), node, self.named(it.kind), it.may_have_run)
+        })?;
+        (self.answer.decode)(answer).map_err(|it| {
+            Error::failed(node, self.named(format_args!("cannot decode the answer: {it}")))
+        })
     }
 
-    fn failed(&self, node: &impl Display, reason: impl Display, may_have_run: bool) -> Error {
-        Error::new(node, format_args!("call {:?}: {reason}", self.name), may_have_run)
+    fn invalid(&self, node: &impl Display, reason: impl Display) -> Error {
+        Error::invalid(node, self.named(reason))
+    }
+
+    fn named(&self, reason: impl Display) -> String {
+        format!("call {:?}: {reason}", self.name)
     }
 }
 
@@ -73,8 +80,7 @@ impl HostConfig {
         timeout: Duration,
     ) -> Result<A, Error> {
         let request = method.encode(&address, request)?;
-        let (config, url) =
-            self.for_call(address).map_err(|it| method.failed(&address, it, false))?;
+        let (config, url) = self.for_call(address).map_err(|it| method.invalid(&address, it))?;
         method.decode(&address, call_address(config, &url, method.name, request, timeout).await)
     }
 }
@@ -107,7 +113,7 @@ impl Host {
         timeout: Duration,
     ) -> Result<A, Error> {
         let request = method.encode(node, request)?;
-        let member = self.directory.reach(node).map_err(|it| method.failed(node, it, false))?;
+        let member = self.directory.reach(node).map_err(|it| method.invalid(node, it))?;
         if self.is_old_peer(member) {
             return Err(Error::old_peer(node));
         }
@@ -120,6 +126,6 @@ impl Host {
     pub fn add_node<I: NodeId>(&self, node: &I, address: &str) -> Result<(), Error> {
         let added = self.directory.set(node, address);
         let added = added.and_then(|()| self.directory.reach(node));
-        added.map(drop).map_err(|fault| Error::new(node, fault, false))
+        added.map(drop).map_err(|fault| Error::invalid(node, fault))
     }
 }

@@ -9,7 +9,7 @@ mod tagged;
 
 #[cfg(feature = "postcard")]
 pub use self::postcard::Postcard;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use bytes::{Bytes, BytesMut};
 pub(crate) use spares::{CommandEncoder, SPARES};
 use std::fmt;
@@ -155,7 +155,7 @@ impl<T> Coder<T> {
 }
 
 fn cannot_encode(error: BoxError) -> Error {
-    Error::local(format_args!("cannot encode the command: {error}"))
+    Error::local(ErrorKind::Invalid, format_args!("cannot encode the command: {error}"))
 }
 
 impl<T> Clone for Coder<T> {

@@ -39,22 +39,24 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
             return reply_all(callers, || Reply::NotTaken(start));
         }
         let mut answers = Bytes::from(answers);
-        let failed = |reason, may_have_run| Reply::Failed(Error::new(leader, reason, may_have_run));
+        let failed = |reason| Reply::Failed(Error::failed(leader, reason));
         for caller in callers {
             let _ = caller.send(match Answer::read_next(&mut answers) {
-                Ok(Answer { failure: Some(reason), .. }) => failed(reason, true),
-                Ok(Answer { refusal: Some(reason), is_final: true, .. }) => failed(reason, false),
+                Ok(Answer { failure: Some(reason), .. }) => failed(reason),
+                Ok(Answer { refusal: Some(reason), is_final: true, .. }) => {
+                    Reply::Failed(Error::invalid(leader, reason))
+                }
                 Ok(Answer { refusal: Some(_), .. }) => Reply::NotTaken(start),
                 Ok(mut answer) => {
                     answer.response = detach(answer.response, &self.shared.responses);
                     match catch_panic(|| Ok(self.read_response(leader, answer))) {
                         Ok(Ok((log_id, response))) => Reply::Written(log_id, response),
                         Ok(Err(error)) => Reply::Failed(error),
-                        Err(panic) => failed(panic.to_string(), true),
+                        Err(panic) => failed(panic.to_string()),
                     }
                 }
                 Err(error) => match &is_taken {
-                    Ok(_) => failed(error.to_string(), true),
+                    Ok(_) => failed(error.to_string()),
                     Err(of_call) => Reply::Failed(of_call.clone()),
                 },
             });
@@ -79,7 +81,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
         };
         let lost = |error: CallError| match error.kind {
             Timeout(_) => self.unanswered(leader),
-            kind => Error::new(leader, kind, true),
+            kind => Error::of_call(leader, &kind, true),
         };
         let bytes_max = commands.len().saturating_mul(host.call_bytes_max + TEXT_BYTES_MAX);
         let request = Writes { commands, bytes_max: host.call_bytes_max as u64 }.encode_to_vec();
@@ -88,7 +90,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
             Ok(part) => part,
             Err(error) if error.may_have_run => return Err(lost(error)),
             Err(error @ CallError { kind: Timeout(_), .. }) => {
-                return Err(self.timed_out(Error::new(leader, error.kind, false)));
+                return Err(self.timed_out(Error::of_call(leader, &error.kind, false)));
             }
             Err(error) => {
                 if matches!(error.kind, NoHandler | RequestTooLarge { .. }) {
@@ -102,7 +104,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
             answers.extend_from_slice(&part);
             let Some(ticket) = ticket else { return Ok(true) };
             if part.is_empty() || answers.len() > bytes_max {
-                return Err(Error::new(leader, "its answer has no end", true));
+                return Err(Error::failed(leader, "its answer has no end"));
             }
             part = call(REST, ticket).await.map_err(lost)?;
         }

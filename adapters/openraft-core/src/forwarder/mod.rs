@@ -15,7 +15,7 @@ mod queue;
 
 pub use packing::Packing;
 
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::format::{BoxError, Coder};
 use crate::groups::{BoxFuture, Forwarded};
 use crate::id::member;
@@ -47,7 +47,6 @@ const BATCHED_BYTES_MAX: usize = 16 << 10;
 const OUTBOX_BYTES: usize = 8 << 10;
 
 const ABANDONED: &str = "the Packing has panicked, or the runtime of the host has ended";
-const STOPPED: &str = "the raft of this node has stopped";
 
 /// The raft of this node, whose responses are of type `T`.
 #[doc(hidden)]
@@ -180,7 +179,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
         }
         let leader = timeout(self.left(start), self.shared.local.leader(None)).await;
         let leader = leader.map_err(|_| self.timed_out("this node knows no leader"))?;
-        leader.ok_or_else(|| Error::local(STOPPED))
+        leader.ok_or_else(Error::stopped)
     }
 
     pub async fn write(&self, command: R::Command) -> Result<(R::LogId, T), Error> {
@@ -254,7 +253,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
                 Ok(Ok(written)) => return Ok(written),
                 Ok(Err(NotWritten::Refused(_))) => {}
                 Ok(Err(NotWritten::Unknown(reason))) => {
-                    return Err(Error::new(&leader, reason, true));
+                    return Err(Error::failed(&leader, reason));
                 }
                 Err(_) => return Err(self.unanswered(&leader)),
             }
@@ -274,7 +273,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
         let (written, decode) =
             (self.shared.link.codec.read_written(answer), self.shared.responses.decode);
         let written = written.and_then(|(id, bytes)| Ok((id, decode(bytes)?)));
-        written.map_err(|it| Error::new(leader, format!("cannot decode the response: {it}"), true))
+        written.map_err(|it| Error::failed(leader, format!("cannot decode the response: {it}")))
     }
 
     /// Returns the leader, and whether it is this forwarder's raft.
@@ -289,7 +288,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
         let start = Instant::now();
         let (leader, Answer { applied, .. }) = self.ask_leader(None, start).await?;
         match timeout(self.left(start), self.shared.local.applied(applied)).await {
-            Ok(applied) => applied.ok_or_else(|| Error::local(STOPPED)),
+            Ok(applied) => applied.ok_or_else(Error::stopped),
             Err(_) => Err(self.timed_out(format_args!(
                 "this node has not applied the {applied} entries of its leader, node {leader}"
             ))),
@@ -317,7 +316,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
                 // An old leader may never answer. Only a read can be sent to the next one meanwhile.
                 Some(next) = async { self.shared.local.leader(Some(&leader)).await }, if command.is_none() => {
                     let reason = format!("node {next} has replaced it as the leader");
-                    Err(Failure::Passing(Error::new(&leader, reason, false)))
+                    Err(Failure::Passing(Error::unavailable(&leader, reason)))
                 }
             };
             let error = match attempt {
@@ -328,7 +327,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
             let next =
                 timeout(pause.min(self.left(start)), self.shared.local.leader(Some(&leader)));
             if let Ok(next) = next.await {
-                leader = next.ok_or_else(|| Error::local(STOPPED))?;
+                leader = next.ok_or_else(Error::stopped)?;
             }
             // A further attempt would time out at once. The caller would then not know whether the command is applied.
             if self.left(start) <= pause {
@@ -346,9 +345,10 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
     ) -> Result<Answer, Failure> {
         use CallErrorKind::{NameTooLong, RequestTooLarge, Stopped, Timeout, Unsupported};
         let (host, is_write) = (&self.shared.link.host, command.is_some());
-        let failed = |reason: &dyn Display, may_have_run| Error::new(leader, reason, may_have_run);
-        let route = self.shared.link.reach_leader(leader);
-        let route = route.map_err(|fault| Failure::Passing(failed(&fault, false)))?;
+        let failed =
+            |kind: &CallErrorKind, may_have_run| Error::of_call(leader, kind, may_have_run);
+        let passing = |reason| Failure::Passing(Error::unavailable(leader, reason));
+        let route = self.shared.link.reach_leader(leader).map_err(passing)?;
         if host.is_old_peer(route.host) {
             return Err(Failure::Final(Error::old_peer(leader)));
         }
@@ -373,11 +373,12 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
             }
             _ => Failure::Passing(failed(&error.kind, false)),
         })?;
-        match Answer::read(answer).map_err(|error| Failure::Final(failed(&error, is_write)))? {
+        let unreadable = |it| Failure::Final(Error::new(ErrorKind::Failed, leader, it, is_write));
+        match Answer::read(answer).map_err(unreadable)? {
             Answer { refusal: Some(reason), is_final: true, .. } => {
-                Err(Failure::Final(failed(&reason, false)))
+                Err(Failure::Final(Error::invalid(leader, reason)))
             }
-            Answer { refusal: Some(reason), .. } => Err(Failure::Passing(failed(&reason, false))),
+            Answer { refusal: Some(reason), .. } => Err(passing(reason)),
             answer => Ok(answer),
         }
     }
@@ -388,12 +389,13 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
 
     fn unanswered(&self, leader: &R::Id) -> Error {
         let reason = format!("no answer within {:?}{}", self.timeout, self.likely_cause());
-        Error::new(leader, reason, true)
+        Error::new(ErrorKind::Timeout, leader, reason, true)
     }
 
     fn timed_out(&self, reason: impl Display) -> Error {
         let cause = self.likely_cause();
-        Error::local(format_args!("no success within {:?}: {reason}{cause}", self.timeout))
+        let text = format!("no success within {:?}: {reason}{cause}", self.timeout);
+        Error::local(ErrorKind::Timeout, text)
     }
 
     /// Returns the last error of this node's raft with another node, if it is recent.

@@ -162,7 +162,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
             let _ = caller.send(match written {
                 Ok((log_id, response)) => Reply::Written(log_id, response),
                 Err(NotWritten::Refused(_)) => Reply::NotTaken(start),
-                Err(NotWritten::Unknown(reason)) => Reply::Failed(Error::new(leader, reason, true)),
+                Err(NotWritten::Unknown(reason)) => Reply::Failed(Error::failed(leader, reason)),
             });
         };
         tokio::select! {

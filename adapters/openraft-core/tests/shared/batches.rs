@@ -2,7 +2,7 @@
 
 use super::cluster::{MINUTE, Node, bind, group, put, settings};
 use super::simulated::{MS, cluster};
-use crate::adapter::{BoxError, ClusterId, Error, Format, Packing, Serde, member_of};
+use crate::adapter::{BoxError, ClusterId, Error, ErrorKind, Format, Packing, Serde, member_of};
 use crate::store::{Command, Odd, Value};
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -80,6 +80,7 @@ async fn a_refused_or_cancelled_command_does_not_harm_the_others() {
         let errors =
             Vec::from_iter(written.iter().map(|it| it.as_ref().err().map(Error::may_have_run)));
         assert_eq!(errors, [None, None, Some(false), None]);
+        assert_eq!(written[2].as_ref().unwrap_err().kind(), ErrorKind::Invalid);
         assert!(cancelled.is_none() && nodes[0].pairs().keys().eq(["a", "b", "c"]));
     }
 }
@@ -118,7 +119,9 @@ async fn each_write_keeps_its_own_timeout() {
         let (start, forwarder) = (Instant::now(), &nodes[at].forwarder);
         let write = async |ms: u32| {
             let written = forwarder.clone().with_timeout(ms * MS).write(put("a", "2")).await;
-            assert!(written.unwrap_err().may_have_run());
+            let error = written.unwrap_err();
+            assert!(error.may_have_run());
+            assert_eq!(error.kind(), ErrorKind::Timeout);
             assert_eq!(start.elapsed(), ms * MS);
         };
         join_all([30, 40, 10, 10, 20].map(write)).await;
@@ -252,6 +255,7 @@ async fn a_panic_while_packing_fails_only_its_batch() {
         nodes[0].forwarder.set_packing(Some(Packing::new(Command::Many, |_, _| panic!("planted"))));
         let error = together(node, repeat_n(put("a", "1"), 3)).await.remove(2).unwrap_err();
         assert!(error.may_have_run() && error.to_string().contains("panicked"), "{error}");
+        assert_eq!(error.kind(), ErrorKind::Failed);
         nodes[0].forwarder.set_packing(Some(PACKING));
         assert_eq!(count_up(node, 10, 8).await, 2);
     }

@@ -1,7 +1,7 @@
 //! An application's own calls, and the life of a host.
 
 use super::cluster::{MINUTE, URL, group, host, settings, until};
-use crate::adapter::{Host, Method, Serde};
+use crate::adapter::{ErrorKind, Host, Method, Serde};
 use std::fmt;
 use std::sync::Arc;
 
@@ -14,11 +14,14 @@ async fn a_host_without_a_raft_calls_a_node() {
     let call = async |request| client.call(&"server", DIVIDE, &request, MINUTE).await;
     let error = call((6, 3)).await.unwrap_err();
     assert!(error.to_string().contains("add_node") && !error.may_have_run(), "{error}");
+    assert_eq!(error.kind(), ErrorKind::Invalid);
 
     client.add_node(&"server", server.url().authority()).unwrap();
     assert_eq!(call((6, 3)).await.unwrap(), 2);
     assert_eq!(server.call(&"server", DIVIDE, &(8, 2), MINUTE).await.unwrap(), 4);
-    let error = call((6, 0)).await.unwrap_err().to_string();
+    let error = call((6, 0)).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Failed);
+    let error = error.to_string();
     assert!(error.starts_with("node server: call \"divide\": division by zero"), "{error}");
     let other = Method::<bool, u32>::new("divide", Serde);
     let error = client.call(&"server", other, &true, MINUTE).await.unwrap_err().to_string();
@@ -28,6 +31,7 @@ async fn a_host_without_a_raft_calls_a_node() {
     let moved = host("server");
     client.add_node(&"server", moved.url()).unwrap();
     assert_eq!(client.call(&"server", URL, &(), MINUTE).await.unwrap(), moved.url().to_string());
+    assert_eq!(call((6, 3)).await.unwrap_err().kind(), ErrorKind::Unsupported);
 }
 
 #[tokio::test]
@@ -76,6 +80,8 @@ async fn a_stopped_host_keeps_nothing_of_its_rafts() {
     let hosts = [0, 1].map(host);
     for node in group(&hosts, 0, 0).await {
         node.stop().await;
+        let error = node.forwarder.ensure_linearizable().await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Stopped);
         let state = Arc::downgrade(&node.store.0);
         drop(node);
         until(async || state.upgrade().map_or(Ok(()), |_| Err("the state machine lives"))).await;

@@ -1,7 +1,7 @@
 //! A command arrives as it left, or is refused.
 
 use super::cluster::{MINUTE, Node, group, host};
-use crate::adapter::{Format, GroupId, Serde, member_of};
+use crate::adapter::{ErrorKind, Format, GroupId, Serde, member_of};
 use crate::store::{Command, Odd, Value};
 
 async fn assert_all_show(nodes: &[Node], odd: &Odd) {
@@ -39,6 +39,7 @@ async fn a_command_that_would_change_enters_no_log() {
             let written = node.forwarder.write(command.clone()).await.unwrap_err();
             for error in [written, node.network.check(command.clone()).unwrap_err()] {
                 assert!(error.to_string().contains(reason) && !error.may_have_run(), "{error}");
+                assert_eq!(error.kind(), ErrorKind::Invalid);
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use super::cluster::{Node, address, bind, group, host, put, settings, until};
 use super::simulated::{MS, cluster};
-use crate::adapter::{GroupId, Serde};
+use crate::adapter::{ErrorKind, GroupId, Serde};
 use crate::store::Command;
 use crate::{Network, log};
 use raftwire_testkit::links::Links;
@@ -70,6 +70,7 @@ async fn a_command_above_the_limit_enters_no_log() {
         let error = node.forwarder.write(put("key", &"v".repeat(5000))).await.unwrap_err();
         let text = error.to_string();
         assert!(text.starts_with("node 0: ") && text.contains("limit is 5000"), "{text}");
+        assert_eq!(error.kind(), ErrorKind::Invalid);
         assert!(!error.may_have_run() && node.get("key").await.is_none());
     }
 }
@@ -82,6 +83,7 @@ async fn the_error_says_why_no_leader_takes_a_write() {
     let hasty = node.forwarder.clone().with_timeout(Duration::from_millis(10));
     let error = hasty.write(put("color", "blue")).await.unwrap_err();
     assert!(!error.may_have_run() && error.to_string().contains("knows no leader"), "{error}");
+    assert_eq!(error.kind(), ErrorKind::Timeout);
 
     node.found([(0, address(&host))]).await;
     // The new network has no forwarder.
@@ -117,4 +119,5 @@ async fn a_write_on_a_leader_without_a_quorum_times_out_and_may_have_run() {
     let error = hasty.write(put("color", "blue")).await.unwrap_err();
     let is_explained = error.to_string().starts_with("node 1: no answer within 10ms");
     assert!(is_explained && error.may_have_run(), "{error}");
+    assert_eq!(error.kind(), ErrorKind::Timeout);
 }

@@ -4,7 +4,7 @@
 
 use crate::adapter::tls::{Tls, TlsConfig};
 use crate::adapter::transport::Secret;
-use crate::adapter::{ClusterId, GroupId, Host, HostConfig, Method, Serde, member_of};
+use crate::adapter::{ClusterId, ErrorKind, GroupId, Host, HostConfig, Method, Serde, member_of};
 use crate::shared::cluster::{
     MINUTE, Node, URL, WAIT, address, bind, config, put, settings, until,
 };
@@ -185,6 +185,7 @@ async fn a_forwarder_tells_that_the_leader_is_old() {
     let call = learner.host.call(&1u64, URL, &(), MINUTE).await.unwrap_err();
     for error in [read, write, call] {
         assert!(error.is_old_peer() && !error.may_have_run(), "{error}");
+        assert_eq!(error.kind(), ErrorKind::Unsupported);
     }
 }
 
@@ -204,6 +205,7 @@ async fn a_node_that_refuses_the_secret_or_the_certificate_is_not_old() {
         }
         let error = node.host.call(&1u64, URL, &(), MINUTE).await.unwrap_err();
         assert!(!error.is_old_peer() && error.to_string().contains(cause), "{error}");
+        assert_eq!(error.kind(), ErrorKind::Unavailable);
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::cluster::Node;
 use super::simulated::{MS, cluster};
-use crate::adapter::{BoxError, Format, Serde, Strict};
+use crate::adapter::{BoxError, ErrorKind, Format, Serde, Strict};
 use crate::store::{Command, Store};
 use bytes::Bytes;
 use raftwire_testkit::links::Links;
@@ -51,6 +51,7 @@ async fn upgrade_with(command: Command, cause: &str) {
     nodes[1].restart(Serde::STRICT, Store::default()).await;
     let error = nodes[1].forwarder.write(command.clone()).await.unwrap_err();
     assert!(error.to_string().contains(cause) && !error.may_have_run(), "{error}");
+    assert_eq!(error.kind(), ErrorKind::Invalid);
 
     nodes[0].restart(Serde::STRICT, Store::default()).await;
     nodes[1].forwarder.write(Command::Append { suffix: None }).await.unwrap();
