@@ -1,7 +1,8 @@
 //! The error of a call between nodes.
 
-use raftwire::transport::CallErrorKind;
+use raftwire::transport::{CallErrorKind, ConnectionError};
 use std::fmt::{self, Display};
+use std::io::ErrorKind::InvalidInput;
 
 /// Why a write, a read or a call has failed. The text names the node.
 #[derive(Clone, Debug)]
@@ -14,27 +15,30 @@ pub struct Error {
 
 /// The cause of an [`Error`]. It tells whether another attempt can succeed.
 ///
-/// [`Error::may_have_run`] tells whether another attempt is safe.
+/// **Check [`Error::may_have_run`] before each further attempt,** or a write may be applied twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ErrorKind {
     /// The request would fail again. Correct it, or the address or the setting that the text names.
     ///
     /// For example, a command cannot be encoded, is too large, or has a field that the leader does not know.
+    /// A call also has this kind until a membership or `Host::add_node` gives the node an address.
     Invalid,
-    /// The raft or the host of this node has stopped. Use another node.
-    Stopped,
-    /// The time has run out, for example because no leader has a quorum. Try again later.
-    Timeout,
-    /// The other node cannot be reached, refuses this node, or is busy. Try again after a pause.
+    /// The raft or the host of this node has stopped. If a repetition is safe, use another node.
     ///
-    /// If the error persists, check the address, the secret and the certificates.
+    /// A write that the stop interrupts may have the kind [`Failed`](Self::Failed) instead.
+    Stopped,
+    /// The time has run out, for example because no leader has a quorum. If a repetition is safe, try again later.
+    Timeout,
+    /// The other node cannot be reached, refuses this node, or is busy. If a repetition is safe, try again after a pause.
+    ///
+    /// If the error persists, check the membership, the address, the secret and the certificates.
     Unavailable,
     /// The other node has no handler for the request. Add the handler, or upgrade that node.
     ///
     /// If [`Error::is_old_peer`] is true, use the old network.
     Unsupported,
-    /// The request was taken, but has no usable answer. Check its effect before you repeat it.
+    /// The request was accepted, but has no usable answer. Check its effect before you repeat it.
     ///
     /// For example, the leader was deposed or stopped during a write, or a response cannot be decoded.
     /// Each error of a handler has this kind, even if the handler could not decode the request.
@@ -42,10 +46,14 @@ pub enum ErrorKind {
 }
 
 impl ErrorKind {
-    pub(crate) const fn of_call(kind: &CallErrorKind) -> Self {
+    pub(crate) fn of_call(kind: &CallErrorKind) -> Self {
         use CallErrorKind as Call;
         match kind {
             Call::NameTooLong | Call::RequestTooLarge { .. } => Self::Invalid,
+            // A call by address reports invalid settings in this way.
+            Call::Connection(error) if matches!(&**error, ConnectionError::Dial(it) if it.kind() == InvalidInput) => {
+                Self::Invalid
+            }
             Call::Stopped => Self::Stopped,
             Call::Timeout(_) => Self::Timeout,
             Call::NoHandler | Call::Unsupported => Self::Unsupported,

@@ -87,3 +87,11 @@ async fn a_stopped_host_keeps_nothing_of_its_rafts() {
         until(async || state.upgrade().map_or(Ok(()), |_| Err("the state machine lives"))).await;
     }
 }
+
+#[tokio::test]
+async fn a_call_by_address_with_an_invalid_setting_is_not_to_be_repeated() {
+    let server = host("server");
+    let client = settings("client").transport(|it| it.timeouts.head = std::time::Duration::ZERO);
+    let error = client.call(server.url().authority(), URL, &(), MINUTE).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Invalid, "{error}");
+}

@@ -69,7 +69,7 @@ impl<'a> Reader<'a> {
         self.bytes.get(start..end).ok_or_else(|| Error::custom(TRUNCATED))
     }
 
-    /// Returns the bytes that were consumed since `earlier` was left.
+    /// Returns the consumed part of `earlier`, which is an earlier value of `self.bytes`.
     pub(super) fn since(&self, earlier: &'a [u8]) -> Result<&'a [u8]> {
         let len = earlier.len().checked_sub(self.bytes.len());
         len.and_then(|len| earlier.get(..len)).ok_or_else(|| Error::custom(TRUNCATED))
