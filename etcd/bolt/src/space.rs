@@ -120,7 +120,7 @@ impl Space {
         were_free
     }
 
-    /// Does what [`take`](Self::take) does, but saves the update of the tree. Call [`rebuild`](Self::rebuild) before the next search.
+    /// Does what [`take`](Self::take) does, but skips the update of the tree. Call [`rebuild`](Self::rebuild) before the next search.
     #[must_use]
     pub(crate) fn mark(&mut self, page: u64, count: u32) -> bool {
         while page + u64::from(count) > u64::from(self.capacity()) {

@@ -62,11 +62,12 @@ pub(super) fn with_advice(error: &NodeError, is_alone: Option<bool>, remains: Re
             }
             Some(false) => {
                 "If the other members have a quorum, remove this member from the cluster, and add a new \
-                one with an empty data directory. Otherwise restore a backup, or see docs/damage.md"
+                one with an empty data directory. Otherwise keep the directory, which may have the only \
+                copy of some writes, and see docs/damage.md before you restore a backup"
             }
             None => {
-                "Restore a backup (`etcdutl snapshot restore`). But if other members have a quorum, \
-                remove this member from the cluster, and add a new one"
+                "Keep the directory, and restore a backup into a new one (`etcdutl snapshot restore`). \
+                But if other members have a quorum, remove this member from the cluster, and add a new one"
             }
         },
         Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {
@@ -155,6 +156,8 @@ mod tests {
             [true, false].map(|is_alone| with_advice(&lost, Some(is_alone), Remains::Unknown));
         assert!(alone.contains("restore a backup") && !alone.contains("remove"), "{alone}");
         assert!(one_of_many.contains("remove this member"), "{one_of_many}");
+        // The other members may all be learners.
+        assert!(one_of_many.contains("Otherwise keep the directory"), "{one_of_many}");
     }
 
     #[test]
