@@ -292,6 +292,10 @@ mod tests {
         lists.put(Vec::new());
         lists.put(Vec::with_capacity(POOLED_VEC_BYTES_MAX + 1));
         assert_eq!(lists.ready(), 0);
+        lists.put(Vec::with_capacity(POOLED_VEC_BYTES_MAX));
+        assert_eq!(lists.ready(), 1);
+        drop(lists.take(POOLED_VEC_BYTES_MAX));
+        assert_eq!(lists.ready(), 0);
         for _ in 0..2 * POOLED_VECS_MAX {
             lists.put(Vec::with_capacity(1));
         }

@@ -378,3 +378,6 @@ fn check_index(entry: &EntryRef<'_>, expected: u64, position: usize) -> Result<(
     let kind = EncodeErrorKind::EntryIndex { expected, found: entry.index };
     Err(EncodeError::in_entry(kind, position))
 }
+
+#[cfg(test)]
+mod tests;
