@@ -26,6 +26,7 @@ pub const TARGETS: &[(&str, Body)] = &[("serde_decode", decode)];
 enum Command {
     Unit,
     Scalars(i128, f32, char, Vec<u8>),
+    Wide(u128),
     Keys(BTreeMap<Option<i8>, Option<Option<()>>>),
     Many(Vec<Option<Self>>),
     Json(serde_json::Value),
