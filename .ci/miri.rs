@@ -15,7 +15,7 @@ static ALLOCATOR: count::Counting = count::Counting;
 #[global_allocator]
 static ALLOCATOR: testkit::CountingAllocator = testkit::CountingAllocator::new();
 
-/// The system allocates such a type in another way than bytes.
+/// A type with a large alignment. The system's allocator has separate code for such types.
 #[derive(Clone, Copy, PartialEq)]
 #[repr(align(256))]
 struct Aligned(u8);
@@ -34,7 +34,7 @@ fn main() {
     std::thread::scope(|scope| {
         for _ in 0..40 {
             scope.spawn(|| {
-                // A list of zeros comes from `alloc_zeroed`.
+                // `vec![0; n]` calls `alloc_zeroed`, so this line tests that method.
                 grow_and_shrink(0_u8);
                 grow_and_shrink(Aligned(1));
             });

@@ -5,7 +5,7 @@
 //!
 //! - over a loopback TCP connection: the time for an entry until the reader has it, and the CPU
 //!   time of both ends;
-//! - the same CPU time for short batches, which shows from how many slices on joining them pays;
+//! - with short batches on that connection: the CPU time of a copy and of a vectored write, for each number of slices;
 //! - without a socket: the time to queue an entry and remove it.
 //!
 //! Payloads are hot (one batch is sent repeatedly) or cold (more than fits into any cache). Each is

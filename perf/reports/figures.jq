@@ -65,7 +65,7 @@ def without_replaced:
             | .verdicts |= map(select(goal_key | IN($goals[]) | not)) end);
 
 # Reads all input files. The main report has only a date as its name, and comes first.
-# A word in place of the date counts as a date.
+# If a file's name has no date, its first word is treated as the date.
 # Of files that differ only in their date, the last one counts.
 def reports:
     [inputs | .file = (input_filename | sub(".*/"; "")) | .loads = loads_of_report

@@ -15,11 +15,11 @@
 //! [`ReceiveBuffer::stats`] and [`WriteQueue::copied_bytes`] count the first four.
 //!
 //! A copy that happens "always" has no threshold, because its reason holds at any size.
-//! The named tests and the messages of the named commits have the measurements.
+//! For the details of a measurement, see the test or the commit that its row names.
 //!
 //! | what is copied | when | why, and what was measured |
 //! |---|---|---|
-//! | the unparsed rest of a full block | always, once for each block | A payload must be contiguous. Reads end with an item from 1/16 of a block on. Up to 4.3 % of the payload is moved just below that size, and 0.7 % above it (`tests/integration/zero_copy.rs`). |
+//! | the unparsed rest of a full block | always, once for each block | A payload must be contiguous. If items take at least 1/16 of a block, each read stops at the expected end of an item. Up to 4.3 % of the payload is moved just below that size, and 0.7 % above it (`tests/integration/zero_copy.rs`). |
 //! | an item that is longer than a block | always when it outgrows its block | An announced length must not reserve memory. Its block doubles, so less than twice its size is moved. In a series of 1 MiB items, that falls below 8 KiB for each (`tests/integration/zero_copy.rs`). |
 //! | a received payload of up to 1 KiB | if less than 1/4 of its block is payload | It would pin the block. 16 MiB of heartbeats pin 2.6 MB instead of 16.8 MB; see [`COPY_OUT_FRACTION`]. Both limits bound the pinned memory, and are not tuned for speed. |
 //! | a payload to write, and all prefixes | below 4 KiB, or below 1 KiB in a backlog | At 256 B a copy takes 61 ns and a reference 157 ns. Both are equal from 1 to 2 KiB (`benches/gather.rs`); see [`SHARE_BYTES_MIN`]. |
@@ -29,7 +29,7 @@
 //! | a message whose group is not ready | always | It may wait for long, and would pin its block. A few small ones would pin the whole budget. |
 //! | what is compressed, in `transport` | a batch from 128 B on, and a request from 4 KiB on, unless recent data has not shrunk | zstd copies it into its window at both ends, and the receiver takes it from there in pieces of 32 KiB. At these sizes, heartbeats save 96 B and JSON saves 3 KiB (test `short_input_saves_little`). Under 1 % of random bytes go this way. |
 //! | a received stored pack, in `transport` | what is read with its prefix, and a rest below 4 KiB | Only the prefix tells that a pack is stored. 100 waiting packs of 1 KiB take 7 reads instead of 100 (test `short_stored_packs_share_a_read_and_long_ones_take_one`). |
-//! | a compressed part of a snapshot | always, once at each end | zstd cannot work in place. Each part is a frame of its own in a vector, because a new connection may repeat it. |
+//! | a compressed part of a snapshot | always, once at each end | zstd cannot work in place. The sender compresses each part separately into a `Vec`, because it may have to resend the part on a new connection. |
 //! | everything that is written | always with `codec::framed`, or a socket without vectored writes | These take one contiguous buffer. |
 //!
 //! The module does no I/O and knows no frame. `codec` fills and empties the buffers, and `transport` has the sockets.

@@ -79,7 +79,7 @@ pub(super) fn stream(stream: Stream, input: &[u8], env: &Env) {
     if session.gets(Check::Cuts) || session.gets(Check::InPlace) {
         independent_of_arrival(session, &lenient, &etcd, env);
     }
-    // Long lists are too rare to leave this check to chance.
+    // Few sessions have a frame with many entries, so each of them is also read in place.
     let has_long_list =
         etcd.frames.iter().any(|it| (128..2048).contains(&it.message.entries.len()));
     if (session.gets(Check::InPlace) || has_long_list) && stream == Stream::MsgAppV2 {

@@ -154,7 +154,7 @@ fn moved_in_series(count: u64, payload_bytes: usize) -> Vec<u64> {
 
 #[test]
 fn moves_less_once_a_payload_takes_a_sixteenth_of_a_block() {
-    // The share depends on where the blocks end, so this takes the worst of several sizes.
+    // The number of moved bytes varies with the payload's size. So the test tries several sizes, and takes the worst result.
     let [below, above] = [32, 16].map(|fraction| {
         let start = PoolConfig::default().block_bytes / fraction;
         let sizes = (start..2 * start).step_by(start / 11 + 1);

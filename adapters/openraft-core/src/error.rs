@@ -19,18 +19,18 @@ pub struct Error {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// The request would fail again. Correct it, or the address or the setting that the text names.
+    /// The request would fail again. The error's text says what to correct: the request, an address or a setting.
     ///
     /// For example, a command cannot be encoded, is too large, or has a field that the leader does not know.
     /// A call also has this kind until a membership or `Host::add_node` gives the node an address.
     Invalid,
-    /// The raft or the host of this node has stopped. If a repetition is safe, use another node.
+    /// This node's `Raft` or `Host` has stopped. If it is safe to repeat the request, use another node.
     ///
-    /// A write that the stop interrupts may have the kind [`Failed`](Self::Failed) instead.
+    /// If the node stops during a write, the error may have the kind [`Failed`](Self::Failed) instead.
     Stopped,
-    /// The time has run out, for example because no leader has a quorum. If a repetition is safe, try again later.
+    /// The time has run out, for example because no leader has a quorum. If it is safe to repeat the request, try again later.
     Timeout,
-    /// The other node cannot be reached, refuses this node, or is busy. If a repetition is safe, try again after a pause.
+    /// The other node cannot be reached, refuses this node, or is busy. If it is safe to repeat the request, try again after a pause.
     ///
     /// If the error persists, check the membership, the address, the secret and the certificates.
     Unavailable,
@@ -50,7 +50,7 @@ impl ErrorKind {
         use CallErrorKind as Call;
         match kind {
             Call::NameTooLong | Call::RequestTooLarge { .. } => Self::Invalid,
-            // A call by address reports invalid settings in this way.
+            // `HostConfig::call` reports invalid settings as a failed dial.
             Call::Connection(error) if matches!(&**error, ConnectionError::Dial(it) if it.kind() == InvalidInput) => {
                 Self::Invalid
             }

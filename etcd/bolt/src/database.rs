@@ -51,8 +51,8 @@ pub struct Options {
     pub is_nested: bool,
     /// Whether opening for writing brings the file into the system's cache, in large pieces. False by default.
     ///
-    /// Set it if all data is read next. From a cold cache, reading in the order of the keys would take
-    /// many scattered reads. Damage to the header of a leaf may then show only at the first read, commit or
+    /// Set this option if you will read the whole database. Without the option, a file that is not cached needs
+    /// many small reads. With the option, a damaged header of a leaf page may be found only at the first read, commit or
     /// [`verify`](Database::verify).
     pub reads_ahead: bool,
     /// Whether commits leave all free pages in the file, as bbolt does. False by default.

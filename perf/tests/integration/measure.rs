@@ -15,7 +15,7 @@ fn a_failed_report_keeps_its_older_file_and_the_others_still_run() {
     fs::create_dir_all(&folder).unwrap();
     let script = folder.join("measure.sh");
     fs::copy(concat!(env!("CARGO_MANIFEST_DIR"), "/reports/measure.sh"), &script).unwrap();
-    // With bash in place of the command, the argument `bench` names this file.
+    // The test passes bash as the program `raftwire`. So the script runs `bash bench`, which executes this file.
     fs::write(root.path().join("bench"), MOCK).unwrap();
     let old = ["-data", "", "-embed"].map(|name| folder.join(format!("2000-01-01{name}.json")));
     for path in &old {

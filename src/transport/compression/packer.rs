@@ -1,6 +1,6 @@
 //! Compresses the bytes of a stream into packs.
 //!
-//! It does no I/O. `backoff.rs` decides when to skip the compression.
+//! This module does no I/O. `backoff.rs` decides when to skip the compression.
 
 use super::backoff::Backoff;
 use super::{COMPRESSED, LEVEL, PLAIN_BYTES_MAX, PREFIX_BYTES, WINDOW_LOG, prefix};

@@ -2,7 +2,7 @@
 //!
 //! The client gives its proof first. So a stranger who connects gets nothing against which it could test guesses.
 //!
-//! It does no I/O. `scram.rs` computes the proofs.
+//! This module does no I/O. `scram.rs` computes the proofs.
 
 use super::scram::{self, NO_BINDING, Parameters, SCHEME};
 use super::{Keyring, SESSION};

@@ -1,6 +1,6 @@
 //! The side that dials: it proves a secret, and then checks the proof of its peer.
 //!
-//! It does no I/O. `scram.rs` computes the proofs.
+//! This module does no I/O. `scram.rs` computes the proofs.
 
 use super::Keyring;
 use super::scram::{self, Keys, NO_BINDING, Parameters, SCHEME};

@@ -1,6 +1,6 @@
 //! Passes one accepted connection to the transport, or back to the application.
 //!
-//! `owner.rs` interprets the first bytes, and `listener.rs` accepts the connections.
+//! `owner.rs` decides from its first bytes who gets a connection, and `listener.rs` accepts the connections.
 
 use super::owner::{Owner, owner};
 use crate::transport::tasks::Tasks;

@@ -1,6 +1,6 @@
 //! Finds out what is left of a damaged directory. Changes no byte.
 //!
-//! A start ends at the first damage. The advice must not rely on a file that nobody has checked.
+//! A starting member stops at the first damaged file. Before it advises a recovery from another file, it must check that file.
 
 use super::data_dir::{DataDir, check_file};
 use super::stored_log::Log;
@@ -10,10 +10,10 @@ use raftwire_consensus::NodeError;
 use raftwire_storage::wal;
 use std::io::{self, ErrorKind};
 
-/// The state of the files that an error does not name.
+/// The state of the remaining files, after one file was found damaged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Remains {
-    /// No file is known to help.
+    /// The check has found no file from which the data can be recovered.
     Unknown,
     /// A start can rebuild the database from the log.
     WholeLog,

@@ -6,7 +6,7 @@ use crate::codec::Mode;
 use crate::raftpb::{Dialect, Entry, Message};
 use bytes::Buf;
 
-/// Returns the append of one entry that follows `state`.
+/// Returns a `MsgApp` with one entry. The entry has the term of `state`, and the next index.
 fn single(State { term, index }: State, data_len: usize) -> Message {
     let data = Some(vec![7; data_len].into());
     let entry = Entry { term, index: index.wrapping_add(1), data, ..Entry::default() };
@@ -21,7 +21,7 @@ fn single(State { term, index }: State, data_len: usize) -> Message {
     }
 }
 
-/// The fast path does not enlarge a queue.
+/// Returns a queue with `bytes` of free space. The encoder's fast path runs only if the frame fits.
 fn queue_with_room(bytes: usize) -> WriteQueue {
     let mut queue = WriteQueue::new();
     queue.tail(bytes);

@@ -33,7 +33,7 @@ pub(crate) struct Waits {
     pub(crate) database: Duration,
 }
 
-/// The activity of a disk. Each file of a [watched disk](Self::watch) refers to it.
+/// Records the operations on a [watched disk](Self::watch). All files on that disk share this value.
 #[derive(Debug, Default)]
 pub(crate) struct DiskWatch(Mutex<Activity>);
 

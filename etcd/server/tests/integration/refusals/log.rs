@@ -70,7 +70,7 @@ fn with_changed_value(flags: &[&str]) -> Site {
     put(&site, 40);
     site.end(Signal::TERM);
     let mut bytes = fs::read(database(&site)).unwrap();
-    // Free pages may have the value too.
+    // Free pages of the database may hold old copies of the value.
     while let Some(at) = bytes.windows(6).position(|word| word == b"NEEDLE") {
         bytes[at] = b'X';
     }

@@ -168,7 +168,7 @@ fn a_full_file_system() {
     host.retry(PUT_LARGE);
     fill(host, 2);
     assert!(!host.has_ended());
-    // A mount point exists before the copy.
+    // The target folder may already exist, for example as a mount point.
     fs::create_dir(host.path("larger")).unwrap();
     host.set("LARGER", host.path("larger").display());
     host.run(relocate);
