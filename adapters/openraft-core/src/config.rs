@@ -1,6 +1,7 @@
 //! The settings of a host.
 
 use crate::directory;
+use crate::error::ErrorKind;
 use crate::id::member_of;
 use raftwire::transport::{Cleartext, PeerUrl, TransportConfig};
 use raftwire::{ClusterId, MemberId};
@@ -79,10 +80,14 @@ impl HostConfig {
     }
 
     /// Returns the settings and the URL for a call without a host.
-    pub(crate) fn for_call(&self, address: &str) -> Result<(TransportConfig, PeerUrl), String> {
+    pub(crate) fn for_call(
+        &self,
+        address: &str,
+    ) -> Result<(TransportConfig, PeerUrl), (ErrorKind, String)> {
         let mut config = self.transport.clone();
         adjust(&mut config);
-        Ok((config, directory::parse(address, self.has_tls()?)?))
+        let has_tls = self.has_tls().map_err(|it| (ErrorKind::Config, it))?;
+        Ok((config, directory::parse(address, has_tls).map_err(|it| (ErrorKind::Address, it))?))
     }
 
     fn has_tls(&self) -> Result<bool, String> {

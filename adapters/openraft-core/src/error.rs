@@ -2,7 +2,7 @@
 
 use raftwire::transport::{CallErrorKind, ConnectionError};
 use std::fmt::{self, Display};
-use std::io::ErrorKind::InvalidInput;
+use std::io::ErrorKind::{InvalidData, InvalidInput, Unsupported};
 
 /// Why a write, a read or a call has failed. The text names the node.
 #[derive(Clone, Debug)]
@@ -19,20 +19,33 @@ pub struct Error {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// The request would fail again. The error's text says what to correct: the request, an address or a setting.
+    /// The request would fail again. Correct it.
     ///
     /// For example, a command cannot be encoded, is too large, or has a field that the leader does not know.
-    /// A call also has this kind until a membership or `Host::add_node` gives the node an address.
     Invalid,
+    /// The other node has no usable address. Set one in a membership or with `Host::add_node`.
+    ///
+    /// For example, the address is missing, has the wrong scheme, or belongs to another node.
+    /// Two ids that have the same [member id](crate::member_of) also cause this kind.
+    Address,
+    /// A setting of this node is invalid. Correct its [`HostConfig`](crate::HostConfig).
+    Config,
+    /// One of the two nodes refuses the other. Compare their secrets, certificates, clusters and versions.
+    ///
+    /// A node that was removed from the cluster also gets this kind.
+    Refused,
     /// This node's `Raft` or `Host` has stopped. If it is safe to repeat the request, use another node.
     ///
     /// If the node stops during a write, the error may have the kind [`Failed`](Self::Failed) instead.
     Stopped,
     /// The time has run out, for example because no leader has a quorum. If it is safe to repeat the request, try again later.
-    Timeout,
-    /// The other node cannot be reached, refuses this node, or is busy. If it is safe to repeat the request, try again after a pause.
     ///
-    /// If the error persists, check the membership, the address, the secret and the certificates.
+    /// A `Forwarder` keeps trying while it cannot connect to the leader, because another node may take over.
+    /// So it returns this kind for a wrong address or secret too.
+    Timeout,
+    /// The other node cannot be reached or is busy. If it is safe to repeat the request, try again after a pause.
+    ///
+    /// If the error persists, check the membership, the address and the network.
     Unavailable,
     /// The other node has no handler for the request. Add the handler, or upgrade that node.
     ///
@@ -50,14 +63,32 @@ impl ErrorKind {
         use CallErrorKind as Call;
         match kind {
             Call::NameTooLong | Call::RequestTooLarge { .. } => Self::Invalid,
-            // `HostConfig::call` reports invalid settings as a failed dial.
-            Call::Connection(error) if matches!(&**error, ConnectionError::Dial(it) if it.kind() == InvalidInput) => {
-                Self::Invalid
-            }
+            Call::Connection(error) => Self::of_connection(error),
             Call::Stopped => Self::Stopped,
             Call::Timeout(_) => Self::Timeout,
             Call::NoHandler | Call::Unsupported => Self::Unsupported,
             Call::Handler(_) | Call::AnswerTooLarge { .. } => Self::Failed,
+            _ => Self::Unavailable,
+        }
+    }
+
+    fn of_connection(error: &ConnectionError) -> Self {
+        use ConnectionError as Cause;
+        match error {
+            // `HostConfig::call` reports an invalid setting and a wrong scheme as a failed dial.
+            Cause::Dial(it) if it.kind() == InvalidInput => Self::Config,
+            Cause::Dial(it) if it.kind() == Unsupported => Self::Address,
+            Cause::NoUrl | Cause::MemberMismatch => Self::Address,
+            // With TLS 1.3, the server refuses a certificate only after the dial has ended.
+            Cause::Dial(it) | Cause::Io(it) if it.kind() == InvalidData => Self::Refused,
+            Cause::NeedsTls
+            | Cause::SecretMismatch
+            | Cause::NoSecret
+            | Cause::Status(401, _)
+            | Cause::ClusterMismatch
+            | Cause::DialectMismatch
+            | Cause::IncompatibleVersion
+            | Cause::Removed => Self::Refused,
             _ => Self::Unavailable,
         }
     }

@@ -27,8 +27,9 @@ impl<Q, A> Method<Q, A> {
     }
 
     fn encode(&self, node: &impl Display, request: &Q) -> Result<Bytes, Error> {
-        (self.request.encode)(request)
-            .map_err(|it| self.invalid(node, format_args!("cannot encode the request: {it}")))
+        (self.request.encode)(request).map_err(|it| {
+            self.unsent(ErrorKind::Invalid, node, format_args!("cannot encode the request: {it}"))
+        })
     }
 
     fn decode(&self, node: &impl Display, answer: Result<Bytes, CallError>) -> Result<A, Error> {
@@ -40,8 +41,8 @@ impl<Q, A> Method<Q, A> {
         })
     }
 
-    fn invalid(&self, node: &impl Display, reason: impl Display) -> Error {
-        Error::invalid(node, self.named(reason))
+    fn unsent(&self, kind: ErrorKind, node: &impl Display, reason: impl Display) -> Error {
+        Error::new(kind, node, self.named(reason), false)
     }
 
     fn named(&self, reason: impl Display) -> String {
@@ -80,7 +81,8 @@ impl HostConfig {
         timeout: Duration,
     ) -> Result<A, Error> {
         let request = method.encode(&address, request)?;
-        let (config, url) = self.for_call(address).map_err(|it| method.invalid(&address, it))?;
+        let (config, url) =
+            self.for_call(address).map_err(|(kind, it)| method.unsent(kind, &address, it))?;
         method.decode(&address, call_address(config, &url, method.name, request, timeout).await)
     }
 }
@@ -113,7 +115,8 @@ impl Host {
         timeout: Duration,
     ) -> Result<A, Error> {
         let request = method.encode(node, request)?;
-        let member = self.directory.reach(node).map_err(|it| method.invalid(node, it))?;
+        let member =
+            self.directory.reach(node).map_err(|it| method.unsent(ErrorKind::Address, node, it))?;
         if self.is_old_peer(member) {
             return Err(Error::old_peer(node));
         }
@@ -126,6 +129,6 @@ impl Host {
     pub fn add_node<I: NodeId>(&self, node: &I, address: &str) -> Result<(), Error> {
         let added = self.directory.set(node, address);
         let added = added.and_then(|()| self.directory.reach(node));
-        added.map(drop).map_err(|fault| Error::invalid(node, fault))
+        added.map(drop).map_err(|fault| Error::new(ErrorKind::Address, node, fault, false))
     }
 }

@@ -14,7 +14,7 @@ async fn a_host_without_a_raft_calls_a_node() {
     let call = async |request| client.call(&"server", DIVIDE, &request, MINUTE).await;
     let error = call((6, 3)).await.unwrap_err();
     assert!(error.to_string().contains("add_node") && !error.may_have_run(), "{error}");
-    assert_eq!(error.kind(), ErrorKind::Invalid);
+    assert_eq!(error.kind(), ErrorKind::Address);
 
     client.add_node(&"server", server.url().authority()).unwrap();
     assert_eq!(call((6, 3)).await.unwrap(), 2);
@@ -93,5 +93,5 @@ async fn a_call_by_address_with_an_invalid_setting_is_not_to_be_repeated() {
     let server = host("server");
     let client = settings("client").transport(|it| it.timeouts.head = std::time::Duration::ZERO);
     let error = client.call(server.url().authority(), URL, &(), MINUTE).await.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Invalid, "{error}");
+    assert_eq!(error.kind(), ErrorKind::Config, "{error}");
 }

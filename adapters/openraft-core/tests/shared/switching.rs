@@ -205,7 +205,7 @@ async fn a_node_that_refuses_the_secret_or_the_certificate_is_not_old() {
         }
         let error = node.host.call(&1u64, URL, &(), MINUTE).await.unwrap_err();
         assert!(!error.is_old_peer() && error.to_string().contains(cause), "{error}");
-        assert_eq!(error.kind(), ErrorKind::Unavailable);
+        assert_eq!(error.kind(), ErrorKind::Refused, "{error}");
     }
 }
 
@@ -222,9 +222,15 @@ async fn a_node_learns_its_id_when_it_joins() -> Result<(), crate::adapter::BoxE
     let error = Host::bind(settings.clone(), "127.0.0.1:0").unwrap_err();
     assert!(error.to_string().contains("HostConfig::id"), "{error}");
     let stranger = with_secret(settings.clone(), "wrong");
-    for (settings, address) in [(&stranger, seed), (&settings, &format!("http://{seed}"))] {
+    let foreigner = guarded(HostConfig::without_id(ClusterId(8)), &folder, "right");
+    for (settings, address, kind) in [
+        (&stranger, seed, ErrorKind::Refused),
+        (&foreigner, seed, ErrorKind::Refused),
+        (&settings, &format!("http://{seed}"), ErrorKind::Address),
+    ] {
         let error = settings.call(address, NEW_ID, &(), MINUTE).await.unwrap_err();
         assert!(error.to_string().contains(seed) && !error.may_have_run(), "{error}");
+        assert_eq!(error.kind(), kind, "{error}");
     }
 
     let id = settings.call(seed, NEW_ID, &(), MINUTE).await?;

@@ -3,7 +3,7 @@
 use super::cluster::{MINUTE, bind, group, settings, was_dialed};
 use crate::Network;
 use crate::adapter::tls::{Tls, TlsConfig};
-use crate::adapter::{GroupId, Host, Serde};
+use crate::adapter::{ErrorKind, GroupId, Host, Serde};
 use openraft::network::RPCOption;
 use openraft::raft::VoteRequest;
 use openraft::{BasicNode, RaftNetworkFactory, Vote};
@@ -44,8 +44,11 @@ async fn an_address_whose_scheme_does_not_fit_the_host_is_never_dialed() {
         let mut network: Network = host.network_with(GroupId(0), Serde);
         let mut client = network.new_client(2, &BasicNode::new(&url)).await;
         let vote = client.vote(VoteRequest::new(Vote::new(4, 1), None), RPCOption::new(MINUTE));
-        let added = host.add_node(&3u64, &url).unwrap_err().to_string();
-        for (error, node) in [(vote.await.unwrap_err().to_string(), "node 2"), (added, "node 3")] {
+        let added = host.add_node(&3u64, &url).unwrap_err();
+        assert_eq!(added.kind(), ErrorKind::Address);
+        for (error, node) in
+            [(vote.await.unwrap_err().to_string(), "node 2"), (added.to_string(), "node 3")]
+        {
             assert!(error.contains(node) && error.contains(&url), "{error}");
         }
     }
