@@ -12,7 +12,7 @@
 //! # Copies
 //!
 //! A received payload is a slice of its block, and a large payload is written by reference. These copies remain.
-//! [`ReceiveBuffer::stats`] and [`WriteQueue::copied_bytes`] count the first four.
+//! [`ReceiveBuffer::stats`] and [`WriteQueue::copied_bytes`] count the first five, without the prefixes.
 //!
 //! A copy that happens "always" has no threshold, because its reason holds at any size.
 //! For the details of a measurement, see the test or the commit that its row names.
@@ -23,13 +23,16 @@
 //! | an item that is longer than a block | always when it outgrows its block | An announced length must not reserve memory. Its block doubles, so less than twice its size is moved. In a series of 1 MiB items, that falls below 8 KiB for each (`tests/integration/zero_copy.rs`). |
 //! | a received payload of up to 1 KiB | if less than 1/4 of its block is payload | It would pin the block. 16 MiB of heartbeats pin 2.6 MB instead of 16.8 MB; see [`COPY_OUT_FRACTION`]. Both limits bound the pinned memory, and are not tuned for speed. |
 //! | a payload to write, and all prefixes | below 4 KiB, or below 1 KiB in a backlog | At 256 B a copy takes 61 ns and a reference 157 ns. Both are equal from 1 to 2 KiB (`benches/gather.rs`); see [`SHARE_BYTES_MIN`]. |
+//! | the unwritten bytes in a queue's buffer | once at least 64 KiB and half of the buffered bytes are written | A queue that never becomes empty would grow without limit (test `a_queue_that_never_runs_empty_does_not_grow`). At most one byte moves for each written one. The limits are not tuned for speed. |
 //! | payloads of 1 to 2 KiB, in `transport` | before a write of more than 32 slices | The kernel starts a copy for each slice. Joining them saves a tenth of the sender's CPU time for 64 x 1 KiB (commit 08863f60). In three runs of `benches/gather.rs`, a copy saves 3 to 11 % for 32 to 128 slices. With fewer, it may also cost more. |
 //! | the start of a frame, in `transport` | always if an HTTP chunk ends inside it, as etcd's do | The chunk's framing divides it, and the decoder needs contiguous bytes. The shorter side moves, so at most one byte for each received one. |
 //! | a posted message, and the body of a call | always once; twice in a chunked body | They arrive in the buffer of their connection, which the next read reuses. Appends take that way only without a stream. |
 //! | a message whose group is not ready | always | It may wait for long, and would pin its block. A few small ones would pin the whole budget. |
 //! | what is compressed, in `transport` | a batch from 128 B on, and a request from 4 KiB on, unless recent data has not shrunk | zstd copies it into its window at both ends, and the receiver takes it from there in pieces of 32 KiB. At these sizes, heartbeats save 96 B and JSON saves 3 KiB (test `short_input_saves_little`). Under 1 % of random bytes go this way. |
 //! | a received stored pack, in `transport` | what is read with its prefix, and a rest below 4 KiB | Only the prefix tells that a pack is stored. 100 waiting packs of 1 KiB take 7 reads instead of 100 (test `short_stored_packs_share_a_read_and_long_ones_take_one`). |
+//! | a received part of a snapshot | always, after its check | The receiver verifies the checksum of a whole part. The decoder then reads the parts as one stream, so the handler notices no broken connection. |
 //! | a compressed part of a snapshot | always, once at each end | zstd cannot work in place. The sender compresses each part separately into a `Vec`, because it may have to resend the part on a new connection. |
+//! | everything on a connection with TLS | always, at both ends | rustls encrypts and decrypts in its own buffers. |
 //! | everything that is written | always with `codec::framed`, or a socket without vectored writes | These take one contiguous buffer. |
 //!
 //! The module does no I/O and knows no frame. `codec` fills and empties the buffers, and `transport` has the sockets.

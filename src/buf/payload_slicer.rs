@@ -25,7 +25,8 @@ pub const COPY_OUT_BYTES_MAX: usize = 1 << 10;
 
 /// Small payloads are copied while less than 1/4 of their block is shared payload.
 ///
-/// So consumers pin at most about 4 times as much memory as they hold payload.
+/// So a consumer that keeps all small payloads pins about 4 times their size at most.
+/// A payload above [`COPY_OUT_BYTES_MAX`] is always shared, and may pin far more.
 ///
 /// Measured on 16 MiB of heartbeats whose contexts are all kept: contexts of 8 bytes are a sixth of
 /// the stream. They pin 2.6 MB of copies. Sharing would pin all 16.8 MB. Contexts of 64 bytes are

@@ -176,6 +176,8 @@ impl WriteQueue {
 
     /// Returns how many bytes of payloads and encoded messages were copied since the queue was
     /// created.
+    ///
+    /// The count includes unwritten bytes that the queue has moved to reuse its memory.
     #[must_use]
     pub fn copied_bytes(&self) -> u64 {
         self.copied_bytes

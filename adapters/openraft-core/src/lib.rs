@@ -1,6 +1,24 @@
 //! What the networks for all releases of openraft share. It depends on no release.
 //!
-//! Applications use `raftwire-openraft` or `raftwire-openraft-09`, which export the items below again.
+//! Applications use `raftwire-openraft`, `raftwire-openraft-010` or `raftwire-openraft-09`, which re-export the items below.
+//!
+//! # Copies
+//!
+//! The adapters replicate a command of type `Bytes` with only the copies of [`raftwire::buf`]. The table lists the other copies.
+//! No measurement is recorded for its size limits. `tests/shared/allocations.rs` counts the allocations of a write.
+//!
+//! | what is copied | when | why |
+//! |---|---|---|
+//! | a value that is not `Bytes`, even a `Vec<u8>` | whenever it is encoded or decoded | A [`Format`] only borrows the value that it encodes, and a decoded value owns its memory. |
+//! | a field of type `Bytes` | whenever [`Prost`] decodes it | The field would pin its block. |
+//! | a payload that `MemoryLog` keeps | if the commands are bytes | The payload would pin its block. |
+//! | a command that is not `Bytes`, by encoding and decoding | before a `Forwarder` writes it | An entry that followers cannot decode would stop the replication. |
+//! | a command of up to 4 KiB, in the same way | again if [`Packing`] joins it with others | Commands that pass the check alone may fail together. |
+//! | an encoded command for the leader | if its format writes into a pooled buffer | A slow call would occupy that buffer. Copies of up to 2 KiB share an allocation. |
+//! | a forwarded command of up to 16 KiB | if it joins a batch | The request of a call is one buffer. A larger command gets its own call. |
+//! | a forwarded response | always, at the leader | The answer of a call is one buffer, which also holds the log id. |
+//! | the responses of a batch | always at the caller, and again at the leader if they exceed one call | The leader divides them into parts, and a response may span two parts. |
+//! | a command or response in a received batch | if its format may keep the bytes, as [`Raw`] does | One small value would pin the whole batch. |
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
