@@ -45,7 +45,7 @@ pub struct TlsConfig {
     /// Whether the certificates of servers and their names are checked. On by default.
     /// If it is off, anybody on the network path can read and change everything.
     pub check_servers: bool,
-    /// The name that servers' certificates must contain, instead of the host that is dialed.
+    /// The name that servers' certificates must contain. By default it is the host that is dialed.
     pub server_name: Option<String>,
     /// The lowest version. TLS 1.2 by default.
     pub version_min: TlsVersion,

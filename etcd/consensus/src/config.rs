@@ -46,7 +46,7 @@ pub struct NodeConfig {
     /// twice as long. With pre-vote and check-quorum, a follower waits only 1.4 to 2.2 ticks if the leader's process has
     /// ended, unless that was etcd.
     pub election_ticks: u32,
-    /// Seed for election timeouts. Set it to make a run reproducible.
+    /// Seed for election timeouts. Set it to make a run reproducible. By default it is random.
     pub election_seed: Option<u64>,
     /// Whether a member asks the others if it could win before it starts an election.
     ///
@@ -70,7 +70,7 @@ pub struct NodeConfig {
     /// A leader refuses requests while the entries in memory take more than twice as much.
     /// While it hands over, it keeps the proposals of followers until they have reached this size.
     pub catch_up_bytes: u64,
-    /// The settings of the log on disk.
+    /// The settings of the log on disk. [`WalOptions`] states their defaults.
     pub wal: WalOptions,
     /// Answers requests on the port for members that are not for raft. By default they get 404.
     pub http_handler: Option<Arc<dyn HttpHandler>>,

@@ -2,7 +2,10 @@
 //!
 //! | error | what to do |
 //! |---|---|
-//! | [`Error::Database`], [`Error::Invalid`], [`Error::Failed`] | Stop the member. Its database is damaged. |
+//! | [`Error::Invalid`] | Stop the member. Its database is damaged. |
+//! | [`Error::Database`], [`Error::Failed`] | Stop the member. The cause may be damage, or an I/O error such as a full disk. |
+//! | [`Error::Replaced`] | Execute the request again. |
+//! | [`Error::TooLong`] | Execute the request again with a higher limit or none, on a thread that may block. |
 //! | all others | Answer the client with the error. Nothing was changed. |
 
 use thiserror::Error;
@@ -55,12 +58,14 @@ pub enum Error {
     #[error("lease expired and is being revoked")]
     LeaseExpired,
     /// The database cannot be read or written.
+    ///
+    /// The file is damaged if the cause is `InvalidPage`, `NotADatabase`, or `Io` with the kind `UnexpectedEof`.
     #[error(transparent)]
     Database(#[from] raftwire_bolt::Error),
     /// A leader sent a new database while the request was executed. Execute it again.
     #[error("the database was replaced; try again")]
     Replaced,
-    /// The request reads much. Execute it on a thread that may block.
+    /// The request reads more than the limit. Execute it with a higher limit or none, on a thread that may block.
     #[error("the range is too long to be read at once")]
     TooLong,
     /// The store has failed. The string describes the cause.

@@ -47,9 +47,11 @@ use unframe::{UnframeError, Unframer};
 /// The input and the output format.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// How frames and records are printed.
+    /// How frames and records are printed. The default is a table.
     pub format: Format,
     /// How many bytes of each entry's data a table shows.
+    ///
+    /// The default is 0, which shows none for a stream, and 64 for a log.
     pub preview: usize,
     /// The captured stream. By default it is taken from the request that `tap` recorded.
     pub stream: Option<Stream>,
@@ -57,11 +59,11 @@ pub struct Options {
     pub local: Option<MemberId>,
     /// The member that sent the stream. By default it is taken from the recorded request.
     pub remote: Option<MemberId>,
-    /// Marks frames that `craft` would encode differently in this dialect.
+    /// Marks frames that `craft` would encode differently in this dialect. None by default.
     pub dialect: Option<Dialect>,
-    /// Reads [`Dialect::RaftRs`]. Fields that only raft-rs has are not printed.
+    /// Reads [`Dialect::RaftRs`]. Fields that only raft-rs has are not printed. Off by default.
     pub raft_rs: bool,
-    /// Rejects frames that a correct member never sends.
+    /// Rejects frames that a correct member never sends. Off by default.
     pub strict: bool,
 }
 

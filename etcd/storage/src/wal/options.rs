@@ -5,11 +5,13 @@ use super::{PrepareSpares, SEGMENT_BYTES};
 /// The settings of a log.
 #[derive(Clone, Copy, Debug)]
 pub struct WalOptions {
-    /// The size of a segment. The batch that reaches this size is the last batch of its segment.
+    /// The size of a segment. The default is 64,000,000 bytes.
+    ///
+    /// The batch that reaches this size is the last batch of its segment.
     pub segment_bytes: u64,
-    /// Which thread prepares spare segments.
+    /// Which thread prepares spare segments. The default is [`PrepareSpares::Background`].
     pub prepare: PrepareSpares,
-    /// How many segments are kept, including those that are still needed.
+    /// How many segments are kept, including those that are still needed. The default is 5.
     pub kept_segments: usize,
 }
 
