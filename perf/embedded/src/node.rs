@@ -1,6 +1,7 @@
 //! What the nodes of all libraries have in common.
 
 use std::error::Error;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -49,4 +50,40 @@ pub(super) fn value(load: Load) -> Bytes {
 pub(super) fn outgoing<T: Send + 'static>() -> (UnboundedSender<T>, BoxStream<'static, T>) {
     let (sender, mut queued) = mpsc::unbounded_channel();
     (sender, stream::poll_fn(move |cx| queued.poll_recv(cx)).boxed())
+}
+
+/// A histogram of the commits of this process.
+///
+/// The index is the upper half of the seconds as an `f32`, so a bucket is less than 1 % wide.
+static LATENCIES: [AtomicU64; 1 << 15] = [const { AtomicU64::new(0) }; 1 << 15];
+
+pub(super) fn record_latency(latency: Duration, commits: u64) {
+    LATENCIES[(latency.as_secs_f32().to_bits() >> 16) as usize].fetch_add(commits, Relaxed);
+}
+
+/// Empties the histogram. Returns p50, p99, p99.9 and the maximum, or nothing without commits.
+pub(super) fn take_latencies_us() -> Vec<f64> {
+    let (mut total, mut ranks) = (0_u64, Vec::new());
+    // A write to each empty bucket would add its page to the measured memory.
+    for (next, bucket) in (1_u32..).zip(&LATENCIES).filter(|it| it.1.load(Relaxed) > 0) {
+        total += bucket.swap(0, Relaxed);
+        ranks.push((total, f64::from(f32::from_bits(next << 16)) * 1e6));
+    }
+    let find = |per_mille: u64| ranks.iter().find(|it| it.0 * 1000 >= total * per_mille);
+    [500, 990, 999, 1000].into_iter().filter_map(find).map(|it| it.1).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_trial_has_its_own_percentiles() {
+        for (us, commits) in [(10, 500), (20, 490), (30, 9), (40, 1)] {
+            record_latency(Duration::from_micros(us), commits);
+        }
+        let rounded: Vec<f64> = take_latencies_us().into_iter().map(f64::round).collect();
+        assert_eq!(rounded, [10.0, 20.0, 30.0, 40.0]);
+        assert!(take_latencies_us().is_empty());
+    }
 }

@@ -37,7 +37,7 @@ macro_rules! define_node {
         use raftwire::transport::{PeerStats, Transport};
         use raftwire_embedded::{ANSWER_TIME_MAX, LEADER, Load};
         use std::time::Instant;
-        use $crate::node::{HEARTBEAT_MS, Node, streams_open};
+        use $crate::node::{HEARTBEAT_MS, Node, record_latency, streams_open};
         use $crate::openraft_node::{ELECTION_MS, PURGE_PAUSE};
         use $crate::{batcher::Batcher, production::peer_url};
 
@@ -164,14 +164,16 @@ macro_rules! define_node {
                 let (raft, batcher) = (self.raft.clone(), self.batcher.get().cloned());
                 let forwarder = self.ours.as_ref().map(|it| it.1.clone());
                 Box::pin(async move {
-                    let mut count = 0;
-                    while count == 0 || Instant::now() < end {
+                    let (mut count, mut now) = (0, Instant::now());
+                    while count == 0 || now < end {
                         let command = command(count);
                         match (&forwarder, &batcher) {
                             (Some(forwarder), _) => _ = forwarder.write(command).await?,
                             (_, Some(batcher)) => batcher.write(command).await?,
                             (None, None) => _ = raft.client_write(command).await?,
                         }
+                        let began = std::mem::replace(&mut now, Instant::now());
+                        record_latency(now - began, 1);
                         count += 1;
                     }
                     Ok(count)

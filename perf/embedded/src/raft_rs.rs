@@ -2,7 +2,7 @@
 
 #![allow(clippy::useless_conversion, reason = "each codec of raft-rs has other types")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::TcpListener;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -24,7 +24,7 @@ use tokio::sync::oneshot;
 use super::bare::{self, Flat};
 use super::grpc;
 use super::ledger::Ledger;
-use super::node::{HEARTBEAT_MS, Node, Outcome, outgoing, streams_open, value};
+use super::node::{HEARTBEAT_MS, Node, Outcome, outgoing, record_latency, streams_open, value};
 use super::production::{DISK, TLS, peer_url};
 use super::raft_codec::{self, Data, Input, Ours};
 use super::socket::Connector;
@@ -233,7 +233,34 @@ struct Run {
     end: Instant,
     proposed: u64,
     applied: u64,
+    /// How many values have a recorded latency.
+    timed: u64,
+    /// When each open proposal began, and `proposed` after it.
+    proposals: VecDeque<(Instant, u64)>,
     done: oneshot::Sender<u64>,
+}
+
+impl Run {
+    fn new(load: Load, done: oneshot::Sender<u64>) -> Self {
+        let (value, end) = (value(load).into(), Instant::now() + load.time);
+        let proposals = VecDeque::new();
+        Self { load, value, end, proposed: 0, applied: 0, timed: 0, proposals, done }
+    }
+
+    /// Records the latency of the values that have left the window, in which `open` entries remain.
+    fn record_commits(&mut self, open: u64, now: Instant) {
+        // The leader's empty first entry may be open too.
+        let committed = self.proposed.saturating_sub(open);
+        while self.timed < committed {
+            let (began, last) = self.proposals[0];
+            let count = last.min(committed) - self.timed;
+            record_latency(now - began, count);
+            self.timed += count;
+            if self.timed == last {
+                self.proposals.pop_front();
+            }
+        }
+    }
 }
 
 impl Loop {
@@ -251,10 +278,7 @@ impl Loop {
                             self.raft.campaign()?;
                         }
                     }
-                    Work::Run(load, done) => {
-                        let (value, end) = (value(load).into(), Instant::now() + load.time);
-                        self.run = Some(Run { load, value, end, proposed: 0, applied: 0, done });
-                    }
+                    Work::Run(load, done) => self.run = Some(Run::new(load, done)),
                 }
             }
             self.propose()?;
@@ -277,7 +301,9 @@ impl Loop {
             LEADER => last - raft.raft_log.committed,
             _ => run.proposed - run.applied,
         };
-        if run.proposed > 0 && Instant::now() >= run.end {
+        let now = Instant::now();
+        run.record_commits(open, now);
+        if run.proposed > 0 && now >= run.end {
             if open == 0 && (from != LEADER || raft.prs().iter().all(|it| it.1.matched == last)) {
                 self.run.take().map(|run| run.done.send(run.proposed));
             }
@@ -286,6 +312,7 @@ impl Loop {
         let room = (run.load.window as u64).saturating_sub(open);
         if room > 0 {
             run.proposed += room;
+            run.proposals.push_back((now, run.proposed));
             let entry = |_| Entry { data: run.value.clone(), ..Entry::default() };
             let msg_type = MessageType::MsgPropose.into();
             let entries = (0..room).map(entry).collect();

@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::ledger::Ledger;
-use crate::node::{Node, Outcome};
+use crate::node::{Node, Outcome, take_latencies_us};
 use crate::{built, production, socket, start};
 
 #[global_allocator]
@@ -28,6 +28,7 @@ enum Request {
     Connect(Connect),
     Run(Load),
     Applied(Await),
+    Latencies,
     Usage,
     Writes,
     Stop,
@@ -84,6 +85,7 @@ fn answer(request: Request, driver: &Driver, nodes: &mut Nodes) -> Outcome<Value
                 Ok(ledger.reach(index).await)
             })?)
         }
+        Request::Latencies => json!({ "latencies_us": take_latencies_us() }),
         Request::Usage => {
             let (cpu, allocations) = (clock_gettime(ClockId::ProcessCPUTime), allocator::total());
             json!({

@@ -571,6 +571,12 @@ fn measures_both_raft_libraries_on_each_network_and_the_groups() {
     assert_eq!(columns(&report, ["operation", "input", "contender"]), expected);
     assert!(rows.iter().all(|row| expect(row, "rate") > 0.0), "{rows:?}");
     for row in rows.iter().filter(|row| text(row, "operation").starts_with("commit")) {
+        assert_positive(row, &["max"]);
+        for (name, samples_min) in [("p50", 200), ("p99", 10_000)] {
+            let is_in_range = metric(row, name).map(|us| us > 0.0 && us <= expect(row, "max"));
+            let has_enough = row["samples"].as_u64().unwrap() >= samples_min;
+            assert_eq!(is_in_range, has_enough.then_some(true), "{name}: {row}");
+        }
         if row["contender"] == "bare raft" {
             assert_eq!([metric(row, "sent"), metric(row, "cpu_above_raft")], [None; 2]);
             continue;
@@ -590,6 +596,7 @@ fn embed_measures_writers_at_a_follower_with_tls_and_fsync() {
     for row in rows {
         assert_eq!(row["input"], "4 proposers, at a follower, TLS, fsync, 1ms round trip");
         assert!(expect(row, "relayed") > 2.0 * 256.0, "a value goes to the leader and back: {row}");
+        assert!(expect(row, "max") > 1000.0, "a commit takes a round trip or more: {row}");
     }
 }
 

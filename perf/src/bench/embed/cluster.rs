@@ -5,6 +5,7 @@ use std::io;
 use raftwire_embedded::{
     ANSWER_TIME_MAX, Applied, Await, Connect, Done, Kind, LEADER, Load, Network, Start, Url, Writes,
 };
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::Options;
@@ -18,6 +19,11 @@ use crate::bench::trial::Trial;
 
 /// The writes of one trial: first the leader's, then the sum of all followers'.
 pub(super) type TrialWrites = [Writes; 2];
+
+#[derive(Deserialize)]
+struct Latencies {
+    latencies_us: Vec<f64>,
+}
 
 /// The processes of one contender. The first one has the leader.
 pub(super) struct Cluster {
@@ -109,13 +115,15 @@ impl Cluster {
         let relayed_bytes = self.relayed_bytes() - relayed;
         let after: Vec<Consumed> = self.ask_all("usage")?;
         let later: Vec<Writes> = self.ask_all("writes")?;
+        let Latencies { latencies_us } =
+            self.processes[self.writer].ask("latencies", Nothing {}, ANSWER_TIME_MAX)?;
         let mut writes = later.into_iter().zip(earlier).map(|(now, then)| now.since(then));
         let mut used =
             after.into_iter().zip(before).map(|(after, before)| (after - before) / operations);
         let trial = Trial {
             operations,
             seconds,
-            latencies_us: Vec::new(),
+            latencies_us,
             leader: used.next().unwrap_or_default(),
             followers: used.fold(Consumed::default(), |sum, used| sum + used),
             peak_bytes: self.processes.iter().map(Process::peak_memory_bytes).collect(),

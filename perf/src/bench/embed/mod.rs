@@ -125,7 +125,7 @@ fn add_rows(
         if cluster.counts_all_writes() {
             set_writes(&mut row, &writes);
         }
-        // The nodes do not measure latency. The window is always full, so the mean latency is window / rate.
+        // The window is always full, so the mean latency is window / rate.
         let mean_us = |it: &Trial| load.window as f64 * it.seconds * 1e6 / it.operations as f64;
         distance.set_figures(&mut row, &trials, mean_us);
         rows.push(distance.mark(row));
