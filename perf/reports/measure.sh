@@ -5,7 +5,7 @@
 #
 # RAFTWIRE is the command `raftwire`. LAST_RELEASE is that command or the member of the last release.
 # Keep both in `target`, because the reports name them. A NAME, such as `failover`, selects one report.
-# `main` selects all reports with the last release. If a report fails, its older file stays, and the others still run.
+# `main` selects the loads of `bench --against etcd`. If a report fails, its older file stays, and the others still run.
 set -euo pipefail
 [[ $# -ge 2 && -x $1 && -x $2 ]] || { echo "usage: measure.sh RAFTWIRE LAST_RELEASE [NAME...]" >&2 && exit 2; }
 raftwire=$(realpath "$1") release=$(realpath "$2") today=$(date +%F)
@@ -41,7 +41,7 @@ declare -A options=(
     [distance-adapters-40ms]='embed --proposers 1,1000 --round-trip 40ms'
     [distance-adapters-2ms]='embed --proposers 1 --round-trip 2ms'
     [distance-pods]='client --against etcd --compression --values pods --operation kubernetes --clients 64 --objects 2000 --bandwidth 20Mbit --round-trip 2ms'
-    [distance-random]='client --compression --values random --operation put --clients 64 --value-bytes 4096 --repetitions 15 --duration 1s'
+    [distance-random]='client --against etcd --compression --values random --operation put --clients 64 --value-bytes 4096 --repetitions 15 --duration 1s'
 )
 [ $# -gt 0 ] || set -- "${!options[@]}"
 read -r -a names <<<"${*/#main/${main[*]}}"
@@ -61,13 +61,21 @@ measure() {
 failed=()
 for name in "${names[@]}"; do
     read -r -a arguments <<<"${options[$name]}"
-    [[ " ${main[*]} " != *" $name "* ]] || arguments+=(--last-release "$release")
+    # `embed` cannot run another build, and `data` would take too long.
+    [[ ${arguments[0]} == embed || $name == data ]] || arguments+=(--last-release "$release")
     file=perf/reports/$today-$name.json
-    [ "$name" != kubernetes ] || file=perf/reports/$today.json
     echo "measuring $file"
     report=$(measure "${arguments[@]}") || { failed+=("$name") && continue; }
-    rm -f perf/reports/????-??-??"${file#"perf/reports/$today"}"
+    rm -f perf/reports/????-??-??-"$name".json
     # The paths in a published report are relative to the checkout.
     printf '%s\n' "${report//"$PWD/"}" >"$file"
 done
+
+# The report `kubernetes` becomes DATE.json. The older DATE.json may hold all main loads, so it stays until each has a report.
+has_reports() { for name; do compgen -G "perf/reports/????-??-??-$name.json" >/dev/null || return 1; done; }
+if has_reports "${main[@]}"; then
+    files=(perf/reports/????-??-??-kubernetes.json)
+    rm -f perf/reports/????-??-??.json
+    mv "${files[-1]}" "${files[-1]%-kubernetes.json}.json"
+fi
 [ ${#failed[@]} -eq 0 ] || { echo "measure.sh: these reports failed: ${failed[*]}. Name them to measure them again" >&2 && exit 1; }

@@ -65,21 +65,24 @@ def on_loopback:
 def adapters:
     (map(select(.operation | startswith("commit with"))) | sort_by(.operation, .distance != null)
         | present(["raftwire, postcard", "raftwire, pipelined", "tonic", "JSON over HTTP", "plain socket", "bare socket", "bare raft"]) as $others
-        | (["rate", "per second"], ["cpu", "CPU µs"], ["share_of_tonic", "share of tonic"], ["round_trips", "round trips"],
+        | (["rate", "per second"], ["p50", "p50 µs"], ["p99", "p99 µs"], ["max", "max µs"],
+            ["cpu", "CPU µs"], ["share_of_tonic", "share of tonic"], ["round_trips", "round trips"],
             ["leader_writes", "writes of the leader"], ["follower_writes", "writes of the followers"]) as $column
         | map(select(.by.raftwire[$column[0]])) | side_by_side([$column] | beside($others))),
     (only("send in groups") | side_by_side([["cpu", "CPU µs", ["raftwire, 1 group", "raftwire, no groups"]]]));
 
-# Lists the loads that are slower than the last release, by the rule of `--compare`.
+# Lists the loads that are worse than in the last release, by the rule of `--compare`.
 def last_release:
-    [.[] | ("rate", "p50", "p99", "cpu", "first_read") as $name | [metric("raftwire", "last release"; $name)] as [$now, $before]
-        | select($now and $before) | (if $now.better == "lower" then [$now, $before] else [$before, $now] end) as [$high, $low]
+    [.[] | ("rate", "p50", "p99", "max", "cpu", "first_read", "gap", "slowest", "memory", "same_work_memory") as $name
+        | [metric("raftwire", "last release"; $name)] as [$now, $before]
+        | select($now.value > 0 and $before.value > 0) | (if $now.better == "lower" then [$now, $before] else [$before, $now] end) as [$high, $low]
         | {operation, place, $name, factor: ($high.value / $low.value), is_apart: ($high.min > $low.max or $low.min > $high.max)}]
     | if length == 0 then error("the main report lacks the last release: run measure.sh") else . end
     | map(select(.is_apart and .factor > 1.1)) as $worse
-    | "", "Both builds have \(length) rates, latencies (p50 and p99), CPU times and times of a restart.",
-    "In the median, the measured build takes \(map(.factor) | sort | .[length / 2 | floor] | figure(2)) of the release's time.",
+    | "", "Both builds have \(length) rates, latencies (p50, p99 and max), CPU times, times of an outage and peaks of memory.",
+    "In the median, the measured build takes \(map(select(.name | test("memory") | not).factor) | sort | .[length / 2 | floor] | figure(2)) of the release's time.",
     "A figure differs if the change is above 10 % and the trials do not overlap. With few trials, that can happen by chance.",
+    "Most maxima and peaks are one value for all trials, so only the 10 % apply. A faster build also stores more in a trial.",
     "Better figures: \(map(select(.is_apart and .factor < 1 / 1.1)) | length). Worse figures: \($worse | length).",
     ($worse | table("figure", "worse by a factor of"; (.name | words), (.factor | figure(2))));
 

@@ -22,11 +22,21 @@ fn a_failed_report_keeps_its_older_file_and_the_others_still_run() {
         fs::write(path, "{}").unwrap();
     }
 
-    let line = r#"bash "$0" "$BASH" "$BASH" data main embed"#;
-    let output = Command::new("bash").args(["-c", line]).arg(script).output().unwrap();
+    let measure = |names: &str| {
+        let line = format!(r#"bash "$0" "$BASH" "$BASH" {names}"#);
+        Command::new("bash").arg("-c").arg(line).arg(&script).output().unwrap()
+    };
+    let output = measure("data main embed");
     let errors = stderr(&output);
     assert_eq!(output.status.code(), Some(1), "{errors}");
     assert!(errors.contains("failed: data kubernetes put "), "{errors}");
-    assert_eq!(old.map(|path| path.exists()), [true, true, false]);
-    assert_eq!(fs::read_dir(folder).unwrap().count(), 4, "the script and three reports");
+    assert_eq!(old.each_ref().map(|path| path.exists()), [true, true, false]);
+    assert_eq!(fs::read_dir(&folder).unwrap().count(), 4, "the script and three reports");
+
+    fs::write(root.path().join("bench"), r#"echo '"contender":"etcd 3.7"'"#).unwrap();
+    assert!(measure("kubernetes put range watch-list codec stream commit").status.success());
+    assert!(old[1].exists(), "only the older main report has the loads of `database`");
+    assert!(measure("database").status.success());
+    assert!(!old[1].exists());
+    assert_eq!(fs::read_dir(&folder).unwrap().count(), 11, "eight main reports replace one");
 }
