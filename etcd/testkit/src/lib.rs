@@ -25,7 +25,6 @@
 //!
 //! The enums are exhaustive, because only this repository uses the crate.
 
-#![deny(unsafe_code)]
 #![allow(
     clippy::unwrap_used,
     clippy::missing_panics_doc,

@@ -8,6 +8,8 @@
 //! Counting is off by default ([`resume`], [`pause`]). Each thread has its own counters, so an
 //! allocation takes less than 1 ns longer. With shared atomic counters it would take 9 ns.
 
+#![allow(unsafe_code, reason = "`GlobalAlloc` is an unsafe trait, and `std::env` would allocate")]
+
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::ffi::CStr;

@@ -79,6 +79,7 @@ pub(super) struct Timer(AsyncFd<OwnedFd>);
 
 impl Timer {
     /// Creates a timer on the current runtime.
+    #[expect(unsafe_code, reason = "tokio has deprecated the safe constructors of `AsyncFd`")]
     pub(super) fn new() -> io::Result<Self> {
         let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
         let timer = timerfd_create(TimerfdClockId::Monotonic, flags)?;

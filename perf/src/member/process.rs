@@ -16,6 +16,7 @@ const FOREIGN_VARIABLES: [&str; 3] = ["ETCD_", "RAFTWIRE_CLUSTER_VERSION", "NOTI
 /// Returns a command for `program` without the user's settings for other clusters.
 ///
 /// The kernel kills the process when the calling thread ends, so it cannot outlive this one.
+#[expect(unsafe_code, reason = "only `pre_exec` runs code in the child before its program")]
 pub(crate) fn command(program: &Path) -> Command {
     let mut command = Command::new(program);
     // SAFETY: the closure makes one system call. It takes no lock and allocates nothing.

@@ -6,6 +6,9 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 use std::{fs, io, thread};
 
+use nix::time::ClockId;
+use nix::unistd::Pid;
+
 const MEMORY_PAUSE: Duration = Duration::from_millis(20);
 
 /// What a process has used since it began.
@@ -79,17 +82,8 @@ impl Usage {
 
 /// Reads the processor clock of a process. `/proc/PID/stat` counts only in steps of 10 ms.
 pub(super) fn cpu_ns(process: u32) -> io::Result<u64> {
-    let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
-    // SAFETY: the pointer is to a local variable of the type that the call writes.
-    let error = unsafe { libc::clock_getcpuclockid(process.cast_signed(), &raw mut clock) };
-    if error != 0 {
-        return Err(io::Error::from_raw_os_error(error));
-    }
-    // SAFETY: as above.
-    if unsafe { libc::clock_gettime(clock, &raw mut time) } != 0 {
-        return Err(io::Error::last_os_error());
-    }
-    Ok(time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_nsec.unsigned_abs())
+    let time = ClockId::pid_cpu_clock_id(Pid::from_raw(process.cast_signed()))?.now()?;
+    u64::try_from(Duration::from(time).as_nanos()).map_err(io::Error::other)
 }
 
 /// Returns the memory that a process holds now, without files that it maps.

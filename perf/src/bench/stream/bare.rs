@@ -6,11 +6,14 @@
 
 use std::io::{self, IoSlice, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
+use nix::errno::Errno;
+use nix::libc;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use super::message::{Arrived, Message};
 use super::protocol::{LEADER, Start};
@@ -183,6 +186,7 @@ impl Connection {
     }
 
     /// Sleeps until the rest of the peer's write has arrived, or `room` bytes of it.
+    #[expect(unsafe_code, reason = "nix, rustix and socket2 lack `SO_RCVLOWAT`")]
     fn await_rest(&mut self, room: usize) -> io::Result<()> {
         let rest = usize::try_from(self.announced.saturating_sub(self.read)).unwrap_or(room);
         let threshold = if rest < AWAITED_BYTES_MIN { 1 } else { rest.min(room) };
@@ -196,12 +200,12 @@ impl Connection {
             }
         }
         // A blocking read would take a part, and then wait for the whole threshold again.
-        let mut readable = libc::pollfd { fd, events: libc::POLLIN, revents: 0 };
-        // SAFETY: the pointer refers to one `pollfd`, which outlives the call.
-        while threshold > 1 && unsafe { libc::poll(&raw mut readable, 1, -1) } < 0 {
-            let error = io::Error::last_os_error();
-            if error.kind() != io::ErrorKind::Interrupted {
-                return Err(error);
+        let mut readable = [PollFd::new(self.socket.as_fd(), PollFlags::POLLIN)];
+        while threshold > 1
+            && let Err(error) = poll(&mut readable, PollTimeout::NONE)
+        {
+            if error != Errno::EINTR {
+                return Err(error.into());
             }
         }
         Ok(())

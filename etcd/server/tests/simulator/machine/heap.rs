@@ -2,6 +2,8 @@
 //!
 //! The scheduler may interrupt a thread at each allocation, also while the thread holds a lock.
 
+#![expect(unsafe_code, reason = "the allocator maps and hands out raw memory")]
+
 use super::scheduler::{self, is_simulated};
 use nix::libc;
 use std::alloc::{GlobalAlloc, Layout, System};

@@ -7,12 +7,17 @@
 //!
 //! Each function has the contract of the one that it replaces.
 
+#![expect(unsafe_code, reason = "the functions of the C library take raw pointers")]
+
 use super::scheduler::{self, Event, Thread, is_simulated};
 use super::{Shared, heap};
 use nix::errno::Errno;
 use nix::libc::{
     self, c_int, c_long, c_uint, c_void, epoll_event, pthread_attr_t, pthread_t, timespec,
 };
+use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
+use nix::sys::pthread::pthread_self;
+use nix::unistd::{Pid, alarm};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ptr;
 use std::sync::atomic::{AtomicPtr, AtomicU32, Ordering::Relaxed};
@@ -200,9 +205,7 @@ struct End;
 impl Drop for End {
     fn drop(&mut self) {
         if is_simulated() {
-            // SAFETY: This call has no condition.
-            let id = unsafe { libc::pthread_self() };
-            RUNNING.with(|running| running.remove(&id));
+            RUNNING.with(|running| running.remove(&pthread_self()));
             scheduler::end_thread();
         }
     }
@@ -210,20 +213,17 @@ impl Drop for End {
 
 /// Keeps this program on one of its processors, where a switch of threads is fastest. Ends it after `seconds_max`.
 pub(crate) fn confine(worker: usize, seconds_max: u32) {
-    let mut set = [0_u64; 16];
-    // SAFETY: The set has this size.
-    unsafe { libc::sched_getaffinity(0, size_of_val(&set), set.as_mut_ptr().cast()) };
-    let allowed = (0..1024).filter(|number| set[number / 64] >> (number % 64) & 1 == 1);
-    let number = allowed.cycle().nth(worker).expect("the program has a processor");
-    set.fill(0);
-    set[number / 64] = 1 << (number % 64);
-    // SAFETY: The set has this size.
-    unsafe { libc::sched_setaffinity(0, size_of_val(&set), set.as_ptr().cast()) };
+    let this_thread = Pid::from_raw(0);
+    let allowed = sched_getaffinity(this_thread).expect("the program can list its processors");
+    let numbers = (0..CpuSet::count()).filter(|&number| allowed.is_set(number) == Ok(true));
+    let number = numbers.cycle().nth(worker).expect("the program has a processor");
+    let mut chosen = CpuSet::new();
+    // A failure only makes the run slower.
+    let _ = chosen.set(number).and_then(|()| sched_setaffinity(this_thread, &chosen));
     // With this policy, a woken thread lets the one that has woken it go to sleep first.
     // SAFETY: The pointer refers to a `sched_param`, which outlives the call.
     unsafe {
         libc::sched_setscheduler(0, libc::SCHED_BATCH, &libc::sched_param { sched_priority: 0 })
     };
-    // SAFETY: This call has no condition.
-    unsafe { libc::alarm(seconds_max) };
+    alarm::set(seconds_max);
 }
