@@ -33,7 +33,7 @@
 //! without a place in the frame, and `vote` and `responses` in the dialect of 3.4.
 //!
 //! Both modes reject malformed protobuf, lengths above the [`Limits`], and the end of the stream
-//! inside a field. etcd panics, allocates the announced length, or gives up. `docs/conformance.md` lists all differences.
+//! inside a field. etcd panics, allocates the announced length, or gives up. `docs/conformance.md` lists the other differences.
 
 mod config;
 #[cfg(feature = "framed")]
