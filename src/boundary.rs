@@ -29,9 +29,22 @@ fn files(path: &Path) -> Vec<PathBuf> {
     }
 }
 
+/// Returns the numbered lines outside `mod tests`. rustfmt puts the module's closing brace in the first column.
+fn production_lines(text: &str) -> impl Iterator<Item = (u32, &str)> {
+    let mut is_test = false;
+    (1_u32..).zip(text.lines()).filter(move |&(_, line)| {
+        is_test = if is_test { line != "}" } else { line == "mod tests {" };
+        !is_test
+    })
+}
+
 /// Returns what `line` uses although `file` must not. Comments and strings do not count.
 fn violation(file: &Path, line: &str) -> Option<&'static str> {
-    let code = line.split('"').step_by(2).collect::<Vec<_>>().join(" ");
+    // An escaped quote and the character literal of a quote delimit no string.
+    let line = line.replace(r"\\", " ").replace(r#"\""#, " ").replace(r#"'"'"#, " ");
+    // If a string spans lines, the code may be on either side of its quote. Then the whole line counts.
+    let step = if line.matches('"').count() % 2 == 1 { 1 } else { 2 };
+    let code = line.split('"').step_by(step).collect::<Vec<_>>().join(" ");
     // An `Instant` as an argument is allowed, so only the call counts as a word.
     let code = code.split("//").next().unwrap().replace("Instant::now", "Instant_now");
     let words: Vec<_> = code.split(|it: char| !it.is_alphanumeric() && it != '_').collect();
@@ -52,7 +65,7 @@ fn only_transport_and_tls_do_io() {
             continue;
         }
         let text = fs::read_to_string(&path).unwrap();
-        for (number, line) in (1_u32..).zip(text.lines().take_while(|it| *it != "mod tests {")) {
+        for (number, line) in production_lines(&text) {
             if let Some(what) = violation(file, line) {
                 panic!("src/{}:{number} uses {what}: move that to `transport`", file.display());
             }
@@ -68,4 +81,20 @@ fn the_pools_may_lock_but_not_read_the_clock() {
     assert_eq!(violation(pool, "use std::sync::{Arc, Mutex};"), None);
     assert_eq!(violation(codec, "use std::sync::{Arc, Mutex};"), Some("a lock"));
     assert_eq!(violation(pool, "let now = Instant::now();"), Some("a clock"));
+}
+
+#[test]
+fn a_quote_hides_no_code() {
+    let codec = Path::new("codec/mod.rs");
+    for literal in [r#"'"'"#, r#"'\"'"#, r#""\"""#, r#""\\""#, r#""//""#] {
+        let line = format!(r#"f({literal}, Mutex::new("elapsed"), {literal})"#);
+        assert_eq!(violation(codec, &line), Some("a lock"), "{line}");
+    }
+    assert_eq!(violation(codec, r#"the end of a string", Mutex::new(0))"#), Some("a lock"));
+}
+
+#[test]
+fn code_after_the_tests_is_checked() {
+    let text = "before\nmod tests {\n    }\n    test\n}\nafter";
+    assert_eq!(Vec::from_iter(production_lines(text)), [(1, "before"), (5, "}"), (6, "after")]);
 }
