@@ -1,10 +1,17 @@
-//! Reads untrusted bytes. The decoders of frames, protobuf and calls read through nothing else.
+//! Reads the numbers and lengths of frames, protobuf and calls from untrusted bytes.
 //!
 //! A [`Reader`] has only the bytes that are left, so it cannot pass its end. A read that does not fit
 //! returns `None`, and consumes nothing. `clippy::indexing_slicing` is denied here and in the decoders.
 //!
 //! The reader knows no limit and no error. `raftpb/proto_reader.rs` adds protobuf's fields and errors, and
-//! `codec` compares lengths with their limits. httparse and `http/body.rs` read the text of HTTP.
+//! `codec` compares lengths with their limits.
+//!
+//! Two kinds of code handle untrusted bytes without a reader:
+//!
+//! - The parsers of HTTP, certificates and compressed packs use methods that return an `Option`.
+//! - The owner of a buffer cuts and moves bytes with `advance`, `split_at`, `copy_within` and the like. These can panic,
+//!   and the lint does not cover them. So they get only counts of bytes that have arrived, such as a [`Span`] or an
+//!   `http::Step`. Never pass them a length that a peer has only announced.
 
 /// The position of a payload in received bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -378,16 +378,16 @@ impl<M: RaftMessage> Decoder<M> {
             self.progress.position - self.progress.offset + (left * LENGTH_BYTES) as u64;
         let end_max = entry_bytes_max.min(frame_bytes_max.saturating_sub(other_bytes));
         let end = input.len().min(usize::try_from(end_max).unwrap_or(usize::MAX));
-        let Some(mut rest) = input.get(start..end) else { return (start, 0) };
-        let mut whole = 0;
+        let Some(mut rest) = input.get(start..end).map(Reader::new) else { return (start, 0) };
+        let (mut next, mut whole) = (rest, 0);
         while whole < left
-            && let Some((length, entry)) = rest.split_first_chunk()
-            && let Ok(len) = usize::try_from(u64::from_be_bytes(*length))
-            && let Some(next) = entry.get(len..)
+            && let Some(length) = next.u64()
+            && let Ok(len) = usize::try_from(length)
+            && next.take(len).is_some()
         {
             (rest, whole) = (next, whole + 1);
         }
-        (end - rest.len(), whole)
+        (start + rest.span().start, whole)
     }
 
     /// Checks the length of an entry, and returns where the entry ends.

@@ -128,7 +128,9 @@ impl Duplex {
                 }
                 return Poll::Ready(Ok(()));
             }
-            match ready!(socket.poll_write(cx, &self.batch[self.written..]))? {
+            #[allow(clippy::indexing_slicing, reason = "it writes bytes of this member")]
+            let unwritten = &self.batch[self.written..];
+            match ready!(socket.poll_write(cx, unwritten))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 bytes => self.written += bytes,
             }

@@ -78,9 +78,10 @@ pub(super) async fn answer(handler: Handler, call: Call, bytes_max: usize) -> (S
     match result.await {
         Ok(answer) if answer.len() <= bytes_max => (Status::Answered, answer),
         Ok(answer) => (Status::TooLarge, (answer.len() as u64).to_be_bytes().to_vec().into()),
-        Err(text) => {
+        Err(mut text) => {
             let end = (0..=ERROR_BYTES_MAX).rfind(|end| text.is_char_boundary(*end));
-            (Status::Failed, Bytes::copy_from_slice(&text.as_bytes()[..end.unwrap_or(0)]))
+            text.truncate(end.unwrap_or(0));
+            (Status::Failed, Bytes::copy_from_slice(text.as_bytes()))
         }
     }
 }

@@ -18,10 +18,11 @@ mod duplex;
 mod error;
 pub(crate) mod frame;
 mod handlers;
-#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub(crate) mod inbox;
 mod link;
+#[allow(clippy::indexing_slicing, reason = "it writes bytes of this member")]
 pub(crate) mod outbox;
+#[allow(clippy::indexing_slicing, reason = "the array has a place for each lane")]
 mod room;
 
 pub use by_address::call_address;

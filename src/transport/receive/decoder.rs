@@ -151,7 +151,7 @@ impl<M: RaftMessage> StreamDecoder<M> {
         }
     }
 
-    /// Joins the payload before the gap with the `len` bytes after it.
+    /// Joins the payload before the gap with the `len` bytes after it, which have all arrived.
     fn close_gap(&mut self, len: usize) {
         let (bytes, _) = self.buffer.parts();
         let raw = self.payload + self.gap;
