@@ -78,7 +78,7 @@
 #![warn(clippy::exhaustive_enums)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-// Modules that read a peer's bytes may not index. They use `buf::Reader`.
+// Modules that read a peer's bytes may not index. `buf/reader.rs` has the rules.
 #[cfg(test)]
 mod boundary;
 pub mod buf;
@@ -103,3 +103,10 @@ pub mod tls;
 pub mod transport;
 
 pub use id::{ClusterId, GroupId, IdError, MemberId};
+
+/// Returns the bytes of the first `hex` example in the module documentation of `source`.
+#[cfg(test)]
+fn hex_example(source: &str) -> Vec<u8> {
+    let example = source.split("```").find_map(|text| text.strip_prefix("hex")).unwrap();
+    const_hex::decode(example.replace("//!", "").replace(char::is_whitespace, "")).unwrap()
+}

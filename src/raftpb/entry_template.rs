@@ -11,6 +11,12 @@
 //! the template instead of encoding the fields. To get the template of the next entry, one byte is
 //! increased.
 //!
+//! This example is entry 12 of term 2, with the data `hi`:
+//!
+//! ```hex
+//! 000000000000000a 0800 1002 180c 22 02 6869
+//! ```
+//!
 //! Entries that do not match go to the parser in `decode.rs` and to the encoder in `encode.rs`.
 
 use super::varint::{VARINT_BYTES_MAX, put_varint, varint_len};
@@ -116,7 +122,7 @@ impl EntryTemplate {
             return None;
         }
         window.take(self.len)?;
-        // The varint of the reader instead of this match costs 3.4 % more instructions for 64 entries (`icount`).
+        // `Reader::varint` would check for the end before each byte, which this array does not need.
         let (len_bytes, data_len) = match window.array::<DATA_LENGTH>()? {
             [a, ..] if a < 0x80 => (1, usize::from(a)),
             [a, b, _] if b < 0x80 => (2, usize::from(a & 0x7f) | usize::from(b) << 7),
@@ -126,7 +132,7 @@ impl EntryTemplate {
             _ => return None,
         };
         let entry_len = self.len + len_bytes + data_len;
-        // With one reader for the whole entry, and its `take` instead of this check, the cost rises to 9 %.
+        // The data may end after the window. A reader of the whole entry would bring back the checks of each read.
         let end = at + 8 + entry_len;
         let fits = length == entry_len as u64 && end <= frame.len();
         fits.then_some(Span { start: end - data_len, end })
@@ -303,5 +309,13 @@ mod tests {
             }
             assert!(!advance(&mut EntryTemplate::new(0x08, term, 16_383).unwrap()));
         }
+    }
+
+    #[test]
+    fn writes_the_example() {
+        let mut out = [0; ROOM];
+        let len = EntryTemplate::new(0x08, 2, 12).unwrap().put(&mut out, 2).unwrap();
+        let example = crate::hex_example(include_str!("entry_template.rs"));
+        assert_eq!([&out[..len], b"hi"].concat(), example);
     }
 }

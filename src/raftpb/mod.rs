@@ -18,7 +18,17 @@
 //! Entry     08 type | 10 term | 18 index | 22 data
 //! Message   08 type | 10 to | 18 from | 20 term | 28 logTerm | 30 index | 3a entries... | 40 commit
 //!           | 4a snapshot | 50 reject | 58 rejectHint | 62 context | 68 vote | 72 responses...
+//!
+//! Snapshot           0a data | 12 metadata
+//! SnapshotMetadata   0a conf_state | 10 index | 18 term
+//! ConfState          08 voters... | 10 learners... | 18 voters_outgoing... | 20 learners_next... | 28 auto_leave
+//! HardState          08 term | 10 vote | 18 commit
+//! ConfChange         08 id | 10 type | 18 node_id | 22 context
+//! ConfChangeSingle   08 type | 10 node_id
+//! ConfChangeV2       08 transition | 12 changes... | 1a context
 //! ```
+//!
+//! `testdata/vectors/pb-vectors.json` has etcd's bytes for each type, and `tests/integration/conformance.rs` checks them.
 //!
 //! ```
 //! use bytes::Bytes;

@@ -2,6 +2,18 @@
 //!
 //! TLS needs all PTR records of a peer's address, to compare them with its certificate. `raftwire-etcd` needs SRV records
 //! to discover members. The system's resolver returns only one PTR record, and no SRV records.
+//!
+//! ```text
+//! header     id: 2 | flags: 2 | questions: 2 | answers: 2 | authorities: 2 | additional records: 2
+//! question   (length: 1 | label)... | 00 | type: 2 | class: 2
+//! ```
+//!
+//! Over TCP, a length of 2 bytes comes first (RFC 1035, section 4). In this example, query 7 asks for the SRV records of `a.b`:
+//!
+//! ```hex
+//! 0007 0100 0001 0000 0000 0000
+//! 01 61 01 62 00 0021 0001
+//! ```
 
 use crate::buf::Reader;
 use simple_dns::rdata::RData;
@@ -118,5 +130,11 @@ mod tests {
         for len in 0..=answer.len() {
             assert_eq!(is_answer(answer.split_at(len).0, &query), len == answer.len());
         }
+    }
+
+    #[test]
+    fn writes_the_example() {
+        let query = DnsQuery::new([0, 7], "a.b", TYPE::SRV).unwrap();
+        assert_eq!(query.0, crate::hex_example(include_str!("dns.rs")));
     }
 }

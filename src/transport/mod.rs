@@ -111,6 +111,7 @@ mod accept;
 mod alarm;
 mod api;
 mod burst;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub(crate) mod calls;
 mod cleartext;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
@@ -218,10 +219,3 @@ pub use socket::{BoxSocket, Dial, DialFuture, Socket, SocketOptions, TcpDial};
 pub use stats::{PeerStats, PipelineStats, QueueLevel, StreamStats};
 pub use url::{PeerUrl, UrlError};
 pub use version::{Version, VersionError};
-
-/// Returns the bytes of the first `hex` example in the module documentation of `source`.
-#[cfg(test)]
-fn hex_example(source: &str) -> Vec<u8> {
-    let example = source.split("```").find_map(|text| text.strip_prefix("hex")).unwrap();
-    const_hex::decode(example.replace("//!", "").replace(char::is_whitespace, "")).unwrap()
-}

@@ -1,4 +1,10 @@
 //! Frames: a prefix of 9 bytes, and a payload (RFC 9113, sections 4 and 6).
+//!
+//! ```text
+//! length of the payload: 3 | kind: 1 | flags: 1 | stream: 4 | payload
+//! ```
+//!
+//! Numbers are big-endian. The test below has the bytes of an example.
 
 use bytes::{Buf, BufMut, BytesMut};
 
@@ -103,4 +109,19 @@ pub(crate) fn write_fields(out: &mut BytesMut, stream: u32, fields: &[u8], end_s
     }
     Prefix { len: rest.len(), kind, flags: flags | END_HEADERS, stream }.write(out);
     out.put_slice(rest);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn writes_and_parses_a_frame() {
+        let mut out = BytesMut::new();
+        // In HPACK, 0x88 is the status 200.
+        write_fields(&mut out, 7, &[0x88], END_STREAM);
+        assert_eq!(out[..], [0, 0, 0x01, 0x01, 0x05, 0, 0, 0, 0x07, 0x88]);
+        let Prefix { len, kind, flags, stream } = Prefix::parse(&out).unwrap();
+        assert_eq!((len, kind, flags, stream), (1, HEADERS, END_HEADERS | END_STREAM, 7));
+    }
 }

@@ -95,8 +95,8 @@ impl Head {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::hex_example;
     use crate::transport::calls::outbox::Outbox;
-    use crate::transport::hex_example;
 
     #[test]
     fn writes_the_layout_of_the_module_documentation() {

@@ -77,7 +77,7 @@ fn unpacks_a_stream_however_it_is_cut() {
 
 #[test]
 fn unpacks_the_example_of_the_documentation() {
-    let packs = crate::transport::hex_example(include_str!("mod.rs"));
+    let packs = crate::hex_example(include_str!("mod.rs"));
     assert_eq!(unpack(&mut Unpacker::default(), [&packs[..]], 99), Ok(vec![0; 4]));
 }
 

@@ -77,6 +77,18 @@ impl Server {
         }
     }
 
+    /// Asks a SOCKS 5 proxy for a tunnel to `url`.
+    ///
+    /// ```text
+    ///            this member                                     the proxy
+    /// greeting   05 | count: 1 | methods                         05 | method: 1
+    /// login      01 | length: 1 | user | length: 1 | password    01 | status: 1
+    /// request    05 01 00 | address | port: 2                    05 | status: 1 | 00 | address | port: 2
+    ///
+    /// address    01 | IPv4: 4    or    04 | IPv6: 16    or    03 | length: 1 | name
+    /// ```
+    ///
+    /// The proxy in `tests/integration/transport/support/http_proxy.rs` checks the bytes of an example.
     async fn socks(&self, socket: &mut BoxSocket, url: &PeerUrl) -> io::Result<()> {
         // The method 0 needs no login, and 2 needs a password.
         let greeting: &[u8] = if self.login.is_some() { &[5, 2, 0, 2] } else { &[5, 1, 0] };

@@ -2,6 +2,13 @@
 //!
 //! Nobody knows the size of a response before its command is applied. So the leader keeps what does not fit, and the caller
 //! fetches it with further calls. Each part ends with the ticket for the next one, or with the ticket 0.
+//!
+//! ```text
+//! a part             piece of the answers | ticket: 8
+//! the next request   ticket: 8
+//! ```
+//!
+//! The test below has the bytes of an example.
 
 use super::lock;
 use crate::format::BoxError;
@@ -67,4 +74,18 @@ impl Parts {
 pub(super) fn take_ticket(part: &mut Bytes) -> Option<Bytes> {
     let ticket = part.split_off(part.len().saturating_sub(TICKET_BYTES));
     (ticket[..] != LAST).then_some(ticket)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn each_part_ends_with_a_ticket() {
+        let parts = Parts::default();
+        let mut first = parts.first(vec![0xa1, 0xa2, 0xa3], 10);
+        let ticket = take_ticket(&mut first).unwrap();
+        assert_eq!(first[..], [0xa1, 0xa2]);
+        assert_eq!(parts.next(&ticket).unwrap()[..], [0xa3, 0, 0, 0, 0, 0, 0, 0, 0]);
+    }
 }

@@ -7,6 +7,14 @@
 //! last chunk              only if the body was complete
 //! ```
 //!
+//! In this example of the chunks, member 1 sends the database `db` at index 9 of term 3 to member 2:
+//!
+//! ```hex
+//! 3138 0d0a 0000000000000010 0807 1002 1801 2003 4a06 1204 1009 1803 0d0a
+//! 32   0d0a 6462 0d0a
+//! 30   0d0a 0d0a
+//! ```
+//!
 //! A broken connection loses the snapshot. Only `parts.rs` can continue.
 //!
 //! Source: etcd 3.7.4, `rafthttp/snapshot_sender.go:67-199`. etcd sends the database in chunks of 32 KiB.
@@ -278,6 +286,9 @@ fn send_file(
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
+    use crate::MemberId;
+    use crate::codec::{CodecConfig, message::Encoder};
+    use crate::raftpb::{Dialect, Message, MessageType, Snapshot, SnapshotMetadata};
     use tokio::net::{TcpListener, TcpStream};
 
     #[tokio::test]
@@ -288,5 +299,26 @@ mod tests {
         // Every kernel refuses a directory.
         let file = File::open("/").unwrap();
         assert_eq!(send_file(&socket, &file, 0..10, Duration::MAX, canceled).unwrap(), 0);
+    }
+
+    #[tokio::test]
+    async fn writes_the_example() {
+        let metadata = SnapshotMetadata { index: 9, term: 3, ..SnapshotMetadata::default() };
+        let snapshot = Some(Box::new(Snapshot { data: None, metadata }));
+        let (message_type, from, to) = (MessageType::SNAP, MemberId(1), MemberId(2));
+        let message = Message { message_type, from, to, term: 3, snapshot, ..Message::default() };
+        let config = CodecConfig { dialect: Dialect::V3_7, ..CodecConfig::default() };
+        let mut envelope = WriteQueue::new();
+        Encoder::new(config).encode(&message, &mut envelope).unwrap();
+
+        let (socket, mut peer) = tokio::io::duplex(1 << 10);
+        let (client, pacer) = (HttpClient::new(Box::new(socket)), Pacer::new(None));
+        let progress = ProgressTimeout::new(Duration::from_secs(60));
+        let mut request = RequestWriter { client, progress, pacer: &pacer, uses_threads: false };
+        request.write_all(b"", envelope, SnapshotBody::new(&b"db"[..], 2)).await.unwrap();
+        drop(request);
+        let mut chunks = Vec::new();
+        peer.read_to_end(&mut chunks).await.unwrap();
+        assert_eq!(chunks, crate::hex_example(include_str!("whole.rs")));
     }
 }
