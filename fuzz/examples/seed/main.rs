@@ -45,9 +45,11 @@ impl Seeds {
         header[5] = bytes.len() as u8;
         let target = format!("{stream}_decode");
         self.write(&target, name, &[&header, bytes].concat())?;
-        // The target `framed` tests both streams. The first bit selects one.
-        if stream == "message" {
-            header[0] += 129;
+        // The target `framed` tests both streams of etcd 3. The first bit selects one.
+        match stream {
+            "msgapp" => return Ok(()),
+            "message" => header[0] += 129,
+            _ => {}
         }
         self.write("framed", name, &[&header, bytes].concat())
     }
@@ -75,6 +77,7 @@ fn main() -> Result<()> {
     recorded::inputs(&seeds, &fuzz.join("../testdata/inputs"))?;
     recorded::released(&seeds, &fuzz.join("../testdata/released"))?;
     vectors::sessions(&seeds, &vectors)?;
+    vectors::etcd_2(&seeds, &vectors)?;
     vectors::standalone(&seeds, &vectors)?;
     vectors::transcripts(&seeds, &vectors)?;
     http::bodies(&seeds, &fuzz.join("../testdata/captures"))?;

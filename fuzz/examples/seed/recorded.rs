@@ -1,6 +1,6 @@
 //! Seeds from the captures and inputs of etcd, and from the files and recordings of released members.
 //!
-//! `snapshot_parts` has no such seed, because it takes only choices.
+//! `snapshot_parts` has no such seed, because its input only chooses among requests that the target builds.
 
 use crate::{Result, Seeds};
 use bytes::{Buf, Bytes};
@@ -58,9 +58,12 @@ pub(crate) fn captures(seeds: &Seeds, captures: &Path) -> Result<()> {
     seeds.write("http2_connection", NAME, &[&settings_and_headers[..], &data].concat())
 }
 
-/// Adds a certificate that etcd wrote, and a request and a configuration that it accepted.
+/// Adds a certificate that etcd wrote, a request and a configuration that it accepted, and SCRAM messages.
 pub(crate) fn inputs(seeds: &Seeds, inputs: &Path) -> Result<()> {
     let read = |name: &str| fs::read(inputs.join(name));
+    for (position, message) in fs::read_to_string(inputs.join("scram.txt"))?.lines().enumerate() {
+        seeds.write("secret_proof", &format!("scram-{position}"), message.as_bytes())?;
+    }
     // The first byte selects the purpose of a server, or the method `Txn`.
     seeds.write("certificates", NAME, &[vec![1], read("cert.pem")?].concat())?;
     seeds.write("member_json", NAME, &[vec![4], read("txn.json")?].concat())?;

@@ -42,6 +42,15 @@ pub(crate) fn sessions(seeds: &Seeds, vectors: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Adds the streams that etcd 2 wrote.
+pub(crate) fn etcd_2(seeds: &Seeds, vectors: &Path) -> Result<()> {
+    for release in ["2.0", "2.2"] {
+        let bytes = fs::read(vectors.join(format!("msgapp-{release}.bin")))?;
+        seeds.stream("msgapp", release, 0, [2, 1], &bytes)?;
+    }
+    Ok(())
+}
+
 /// Adds single messages behind the byte that selects the type.
 pub(crate) fn standalone(seeds: &Seeds, vectors: &Path) -> Result<()> {
     let others = ["Snapshot{", "ConfState{", "HardState{", "ConfChange{", "ConfChangeV2{"];

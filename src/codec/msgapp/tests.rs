@@ -11,19 +11,10 @@ use std::time::Instant;
 const TERM: u64 = 5;
 
 /// What etcd 2.0.5 wrote for the messages of [`messages`]. It skipped the second one.
-const ETCD_2_0: &[u8] = b"\0\0\0\0\0\0\0\x01\
-    \0\0\0\0\0\0\0\x0b\x08\x00\x10\x05\x18\x0b\x22\x03put\
-    \0\0\0\0\0\0\0\x02\
-    \0\0\0\0\0\0\0\x09\x08\x01\x10\x05\x18\x0c\x22\x01a\
-    \0\0\0\0\0\0\0\x08\x08\x00\x10\x05\x18\x0d\x22\x00";
+const ETCD_2_0: &[u8] = include_bytes!("../../../testdata/vectors/msgapp-2.0.bin");
 
 /// What etcd 2.2.5 wrote for them, and then two link heartbeats.
-const ETCD_2_2: &[u8] = b"\0\0\0\0\0\0\0\x01\
-    \0\0\0\0\0\0\0\x0b\x08\x00\x10\x05\x18\x0b\x22\x03put\
-    \0\0\0\0\0\0\0\x02\
-    \0\0\0\0\0\0\0\x09\x08\x01\x10\x05\x18\x0c\x22\x01a\
-    \0\0\0\0\0\0\0\x06\x08\x00\x10\x05\x18\x0d\
-    \0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0";
+const ETCD_2_2: &[u8] = include_bytes!("../../../testdata/vectors/msgapp-2.2.bin");
 
 fn entry(index: u64, data: Option<&'static str>) -> Entry {
     Entry { term: TERM, index, data: data.map(Bytes::from), ..Entry::default() }
