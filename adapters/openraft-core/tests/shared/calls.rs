@@ -76,6 +76,15 @@ async fn a_host_at_all_interfaces_needs_an_address() {
 }
 
 #[tokio::test]
+async fn a_stopped_host_does_not_blame_the_address() {
+    let [client, server] = ["client", "server"].map(host);
+    client.stop().await;
+    let added = client.add_node(&"server", server.url().authority()).unwrap_err();
+    let called = client.call(&"server", URL, &(), MINUTE).await.unwrap_err();
+    assert_eq!([added.kind(), called.kind()], [ErrorKind::Stopped; 2]);
+}
+
+#[tokio::test]
 async fn a_stopped_host_keeps_nothing_of_its_rafts() {
     let hosts = [0, 1].map(host);
     for node in group(&hosts, 0, 0).await {
