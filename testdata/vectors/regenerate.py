@@ -14,7 +14,11 @@ import os
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
+
+JsonObject = dict[str, Any]
 
 VECTORS = Path(__file__).resolve().parent
 PEERS = VECTORS.parents[1] / "perf/peers"
@@ -28,7 +32,7 @@ RELEASES = {
     "3.7": (PEERS / "go", [], {}),
 }
 # The entries of `messages` in src/codec/msgapp/tests.rs. etcd 2 writes no other field.
-APPENDS = [
+APPENDS: list[JsonObject] = [
     {"entries": [{"term": 5, "index": 11, "data": b"put".hex()}]},
     {"entries": []},
     {"entries": [{"type": 1, "term": 5, "index": 12, "data": b"a".hex()}, {"term": 5, "index": 13}]},
@@ -36,7 +40,7 @@ APPENDS = [
 
 
 @contextlib.contextmanager
-def built(release, *sources):
+def built(release: str, *sources: str | Path) -> Iterator[str]:
     """Yields the path of a temporary Go program."""
     cwd, flags, variables = RELEASES[release]
     with tempfile.TemporaryDirectory() as folder:
@@ -48,12 +52,12 @@ def built(release, *sources):
         yield f"{folder}/program"
 
 
-def encoder(release, source):
+def encoder(release: str, source: str) -> contextlib.AbstractContextManager[str]:
     return built(release, VECTORS / "encoders/main.go", VECTORS / "encoders" / source)
 
 
 @contextlib.contextmanager
-def edited(name):
+def edited(name: str) -> Iterator[list[JsonObject]]:
     """Yields the contents of a JSON file, and then writes them back."""
     contents = json.loads((VECTORS / name).read_text())
     yield contents
@@ -62,31 +66,31 @@ def edited(name):
     (VECTORS / name).write_text(text.translate({ord(it): f"\\u{ord(it):04x}" for it in "<>&"}))
 
 
-def with_base64(fields):
+def with_base64(fields: JsonObject) -> JsonObject:
     """Converts the bytes of one JSON object from hex to base64, which Go expects."""
     keys = filter(fields.get, ["data", "context"])
     return fields | {key: base64.b64encode(bytes.fromhex(fields[key])).decode() for key in keys}
 
 
-def encode(program, kind, values):
+def encode(program: str, kind: str, values: list[JsonObject]) -> list[str]:
     """Returns the hex of each value. `kind` is a stream or a protobuf type."""
     lines = "\n".join(map(json.dumps, json.loads(json.dumps(values), object_hook=with_base64)))
     return subprocess.check_output([program, kind], input=lines, text=True).splitlines()
 
 
-def write_protobuf(program, key):
+def write_protobuf(program: str, key: str) -> None:
     with edited("pb-vectors.json") as vectors:
         for vector in vectors:
             [vector[key]] = encode(program, vector["name"].partition("{")[0], [vector["fields"]])
 
 
-def write_etcd_2(release, messages):
+def write_etcd_2(release: str, messages: list[JsonObject]) -> None:
     with encoder(release, f"etcd-{release}.go") as program:
         stream = bytes.fromhex("".join(encode(program, "msgapp", messages)))
     (VECTORS / f"msgapp-{release}.bin").write_bytes(stream)
 
 
-def write_etcd_3_4():
+def write_etcd_3_4() -> None:
     sources = GOPATH / "src/go.etcd.io/etcd"
     if not (sources / "etcdserver").is_dir():
         sys.exit(f"etcd 3.4 is not in {sources}, so its vectors are unchanged.\n\n{__doc__}")
@@ -98,7 +102,7 @@ def write_etcd_3_4():
                 frame["hex"] = written
 
 
-def write_with_peer(release, protobuf_key):
+def write_with_peer(release: str, protobuf_key: str) -> None:
     with encoder(release, "raftpb.go") as program:
         write_protobuf(program, protobuf_key)
     with built(release, "./cmd/peer") as peer, edited(f"golden-vectors-{release}.json") as sessions:
@@ -116,7 +120,7 @@ def write_with_peer(release, protobuf_key):
                     session["encoder"] = f"etcd v{version['etcd']} codec, raft {version['raft']}"
 
 
-def write_proxy_choices():
+def write_proxy_choices() -> None:
     with built("3.7", VECTORS / "proxy-choices.go") as program:
         (VECTORS / "proxy-choices.jsonl").write_bytes(subprocess.check_output([program]))
 
