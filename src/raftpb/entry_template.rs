@@ -122,7 +122,7 @@ impl EntryTemplate {
             return None;
         }
         window.take(self.len)?;
-        // `Reader::varint` would check for the end before each byte, which this array does not need.
+        // One read takes all bytes of the length. `Reader::varint` would check the bounds for each byte.
         let (len_bytes, data_len) = match window.array::<DATA_LENGTH>()? {
             [a, ..] if a < 0x80 => (1, usize::from(a)),
             [a, b, _] if b < 0x80 => (2, usize::from(a & 0x7f) | usize::from(b) << 7),
@@ -132,7 +132,7 @@ impl EntryTemplate {
             _ => return None,
         };
         let entry_len = self.len + len_bytes + data_len;
-        // The data may end after the window. A reader of the whole entry would bring back the checks of each read.
+        // The data may end after the window. A `Reader` over the whole entry would be slower, because it checks each read.
         let end = at + 8 + entry_len;
         let fits = length == entry_len as u64 && end <= frame.len();
         fits.then_some(Span { start: end - data_len, end })

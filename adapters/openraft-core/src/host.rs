@@ -149,7 +149,9 @@ impl Host {
         }
     }
 
-    /// Returns the kind of error for a node whose address the transport has not taken. A stopped transport takes none.
+    /// Returns the kind of error to report if a node's address cannot be added.
+    ///
+    /// A stopped transport rejects valid addresses too.
     pub(crate) fn address_error_kind(&self) -> ErrorKind {
         if self.is_stopped.load(Relaxed) { ErrorKind::Stopped } else { ErrorKind::Address }
     }

@@ -52,9 +52,9 @@ pub(super) fn outgoing<T: Send + 'static>() -> (UnboundedSender<T>, BoxStream<'s
     (sender, stream::poll_fn(move |cx| queued.poll_recv(cx)).boxed())
 }
 
-/// A histogram of the commits of this process.
+/// A histogram of the latencies of this process's commits.
 ///
-/// The index is the upper half of the seconds as an `f32`, so a bucket is less than 1 % wide.
+/// A latency is converted to seconds as an `f32`, whose upper 16 bits select the bucket. So a bucket is less than 1 % wide.
 static LATENCIES: [AtomicU64; 1 << 15] = [const { AtomicU64::new(0) }; 1 << 15];
 
 pub(super) fn record_latency(latency: Duration, commits: u64) {
@@ -64,7 +64,7 @@ pub(super) fn record_latency(latency: Duration, commits: u64) {
 /// Empties the histogram. Returns p50, p99, p99.9 and the maximum, or nothing without commits.
 pub(super) fn take_latencies_us() -> Vec<f64> {
     let (mut total, mut ranks) = (0_u64, Vec::new());
-    // A write to each empty bucket would add its page to the measured memory.
+    // The loop skips empty buckets, because writing to their pages would raise the measured memory.
     for (next, bucket) in (1_u32..).zip(&LATENCIES).filter(|it| it.1.load(Relaxed) > 0) {
         total += bucket.swap(0, Relaxed);
         ranks.push((total, f64::from(f32::from_bits(next << 16)) * 1e6));

@@ -235,7 +235,7 @@ struct Run {
     applied: u64,
     /// How many values have a recorded latency.
     timed: u64,
-    /// When each open proposal began, and `proposed` after it.
+    /// For each uncommitted batch: when it was proposed, and the number of its last value.
     proposals: VecDeque<(Instant, u64)>,
     done: oneshot::Sender<u64>,
 }
@@ -247,9 +247,9 @@ impl Run {
         Self { load, value, end, proposed: 0, applied: 0, timed: 0, proposals, done }
     }
 
-    /// Records the latency of the values that have left the window, in which `open` entries remain.
+    /// Records the latency of the newly committed values. `open` is the number of uncommitted entries.
     fn record_commits(&mut self, open: u64, now: Instant) {
-        // The leader's empty first entry may be open too.
+        // `open` may include the leader's empty first entry, which nobody has proposed.
         let committed = self.proposed.saturating_sub(open);
         while self.timed < committed {
             let (began, last) = self.proposals[0];
