@@ -75,6 +75,10 @@ impl ErrorKind {
     fn of_connection(error: &ConnectionError) -> Self {
         use ConnectionError as Cause;
         match error {
+            // The kernel rejects some addresses, such as a link-local one without a scope.
+            Cause::Dial(it) if it.kind() == InvalidInput && it.raw_os_error().is_some() => {
+                Self::Address
+            }
             // `HostConfig::call` reports an invalid setting and a wrong scheme as a failed dial.
             Cause::Dial(it) if it.kind() == InvalidInput => Self::Config,
             Cause::Dial(it) if it.kind() == Unsupported => Self::Address,
@@ -172,3 +176,15 @@ impl Display for Error {
 }
 
 impl std::error::Error for Error {}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_that_the_kernel_rejects_is_not_a_wrong_setting() {
+        const EINVAL: i32 = 22;
+        let error = ConnectionError::Dial(std::io::Error::from_raw_os_error(EINVAL));
+        assert_eq!(ErrorKind::of_connection(&error), ErrorKind::Address);
+    }
+}
