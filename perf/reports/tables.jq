@@ -71,7 +71,7 @@ def adapters:
         | map(select(.by.raftwire[$column[0]])) | side_by_side([$column] | beside($others))),
     (only("send in groups") | side_by_side([["cpu", "CPU µs", ["raftwire, 1 group", "raftwire, no groups"]]]));
 
-# Lists the loads that are worse than in the last release, by the rule of `--compare`.
+# Lists the figures that are more than 10 % worse than in the last release.
 def last_release:
     [.[] | ("rate", "p50", "p99", "max", "cpu", "first_read", "gap", "slowest", "memory", "same_work_memory") as $name
         | [metric("raftwire", "last release"; $name)] as [$now, $before]
@@ -82,7 +82,7 @@ def last_release:
     | "", "Both builds have \(length) rates, latencies (p50, p99 and max), CPU times, times of an outage and peaks of memory.",
     "In the median, the measured build takes \(map(select(.name | test("memory") | not).factor) | sort | .[length / 2 | floor] | figure(2)) of the release's time.",
     "A figure differs if the change is above 10 % and the trials do not overlap. With few trials, that can happen by chance.",
-    "Most maxima and peaks are one value for all trials, so only the 10 % apply. A faster build also stores more in a trial.",
+    "Most maxima and memory peaks are single values, so any change above 10 % counts. A faster build stores more data in a trial, which raises its memory.",
     "Better figures: \(map(select(.is_apart and .factor < 1 / 1.1)) | length). Worse figures: \($worse | length).",
     ($worse | table("figure", "worse by a factor of"; (.name | words), (.factor | figure(2))));
 

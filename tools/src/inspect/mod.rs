@@ -51,7 +51,7 @@ pub struct Options {
     pub format: Format,
     /// How many bytes of each entry's data a table shows.
     ///
-    /// The default is 0, which shows none for a stream, and 64 for a log.
+    /// The default is 0. A table then shows no data for a stream, and 64 bytes for a log.
     pub preview: usize,
     /// The captured stream. By default it is taken from the request that `tap` recorded.
     pub stream: Option<Stream>,
