@@ -10,13 +10,16 @@
 
 mod session;
 
-use super::read::read_as;
+use super::read::{RAW_JSON, read_as};
 use super::{DEPTH_MAX, JSON_SCALARS, STORED_DEPTH_MAX, write, write_within};
 use crate::format::{Format, Serde, Strict};
 use bytes::Bytes;
 use raftwire::fuzzing::{Body, Choices, Env};
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;
+use std::fmt;
 
 /// All targets, by the name of their corpus.
 pub const TARGETS: &[(&str, Body)] = &[("serde_decode", decode)];
@@ -38,6 +41,21 @@ enum Command {
         #[serde(flatten)]
         rest: BTreeMap<String, Untagged>,
     },
+    Grant {
+        roles: BTreeMap<Id, Role>,
+        owners: BTreeMap<Role, Id>,
+        #[serde(deserialize_with = "like_raw_json")]
+        note: BTreeMap<String, String>,
+    },
+}
+
+#[derive(Debug, Deserialize, Serialize, PartialEq, Eq, PartialOrd, Ord)]
+struct Id(u64);
+
+#[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq, PartialOrd, Ord)]
+enum Role {
+    Reader,
+    Writer,
 }
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -72,6 +90,23 @@ enum Untagged {
 
 fn present<'a, D: Deserializer<'a>>(reader: D) -> Result<Option<Option<u32>>, D::Error> {
     Deserialize::deserialize(reader).map(Some)
+}
+
+/// Reads a map with the same calls as `serde_json::value::RawValue`. That type would need another feature of `serde_json`.
+fn like_raw_json<'a, D: Deserializer<'a>>(reader: D) -> Result<BTreeMap<String, String>, D::Error> {
+    struct MapVisitor;
+    impl<'a> Visitor<'a> for MapVisitor {
+        type Value = BTreeMap<String, String>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a map")
+        }
+
+        fn visit_map<A: MapAccess<'a>>(self, map: A) -> Result<Self::Value, A::Error> {
+            Deserialize::deserialize(MapAccessDeserializer::new(map))
+        }
+    }
+    reader.deserialize_newtype_struct(RAW_JSON, MapVisitor)
 }
 
 /// Checks the command of a recipe, and returns a raw input that differs slightly from it.

@@ -1,6 +1,6 @@
 //! Builds commands from a recipe.
 
-use super::{Adjacent, Command, DEPTH_MAX, Tagged, Untagged};
+use super::{Adjacent, Command, DEPTH_MAX, Id, RAW_JSON, Role, Tagged, Untagged};
 use raftwire::fuzzing::Choices;
 use serde_json::Value;
 
@@ -36,9 +36,17 @@ fn shallow(choices: &mut Choices<'_>, levels: usize) -> Command {
         }
         8 => Command::Adjacent(Adjacent::Empty),
         9 => Command::Adjacent(Adjacent::Pair(choices.one_in(2), choices.byte().checked_sub(64))),
-        10 | 11 => {
+        10 => {
             let rest = several(choices, |choices| (text(choices), untagged(choices)));
             Command::Flat { key: text(choices), rest }
+        }
+        11 => {
+            let roles = [Role::Reader, Role::Writer];
+            Command::Grant {
+                roles: several(choices, |choices| (Id(choices.number()), choices.pick(&roles))),
+                owners: several(choices, |choices| (choices.pick(&roles), Id(choices.number()))),
+                note: [(RAW_JSON.to_owned(), text(choices))].into(),
+            }
         }
         _ => Command::Unit,
     }
