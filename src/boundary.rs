@@ -40,9 +40,9 @@ fn production_lines(text: &str) -> impl Iterator<Item = (u32, &str)> {
 
 /// Returns what `line` uses although `file` must not. Comments and strings do not count.
 fn violation(file: &Path, line: &str) -> Option<&'static str> {
-    // An escaped quote and the character literal of a quote delimit no string.
+    // Some quotes do not start or end a string: escaped ones, and those in character literals. Remove them first.
     let line = line.replace(r"\\", " ").replace(r#"\""#, " ").replace(r#"'"'"#, " ");
-    // If a string spans lines, the code may be on either side of its quote. Then the whole line counts.
+    // An odd number of quotes means that a string spans several lines. The test then checks the whole line as code.
     let step = if line.matches('"').count() % 2 == 1 { 1 } else { 2 };
     let code = line.split('"').step_by(step).collect::<Vec<_>>().join(" ");
     // An `Instant` as an argument is allowed, so only the call counts as a word.

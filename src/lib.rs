@@ -78,7 +78,7 @@
 #![warn(clippy::exhaustive_enums)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-// Modules that read a peer's bytes may not index. `buf/reader.rs` has the rules.
+// Modules that read a peer's bytes must not index slices, because that can panic. `buf/reader.rs` has the rules.
 #[cfg(test)]
 mod boundary;
 pub mod buf;

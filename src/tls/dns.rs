@@ -3,6 +3,8 @@
 //! TLS needs all PTR records of a peer's address, to compare them with its certificate. `raftwire-etcd` needs SRV records
 //! to discover members. The system's resolver returns only one PTR record, and no SRV records.
 //!
+//! A query consists of a header and a question. A number after a colon is the field's size in bytes.
+//!
 //! ```text
 //! header     id: 2 | flags: 2 | questions: 2 | answers: 2 | authorities: 2 | additional records: 2
 //! question   (length: 1 | label)... | 00 | type: 2 | class: 2

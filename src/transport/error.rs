@@ -18,7 +18,7 @@ use std::time::Duration;
 /// | variants | cause | what to do |
 /// |---|---|---|
 /// | `Dial`, `DialTimeout`, `HeadTruncated`, `Io`, `ReadTimeout`, `SlowBody`, `WriteTimeout`, `Closed` | the network, or a peer that is down | Wait. If it lasts, check both. |
-/// | `Dial` and `Io` with the kind [`io::ErrorKind::InvalidData`] | TLS has refused the certificate or the settings of either member | Compare the TLS settings of both. The text names the cause, which need not be a `rustls::Error`. |
+/// | `Dial` and `Io` with the kind [`io::ErrorKind::InvalidData`] | TLS has refused the certificate or the settings of either member | Compare the TLS settings of both. The error's text names the cause. A downcast to `rustls::Error` may fail. |
 /// | `UnknownMember`, `Unsupported`, `Status` | a peer that is starting or refuses | Wait. If it lasts, read the peer's log. |
 /// | `NoUrl`, `NeedsTls`, `IncompatibleVersion`, `ClusterMismatch`, `MemberMismatch`, `DialectMismatch`, `SecretMismatch`, `NoSecret`, `ChunkedLimit` | the settings of either member | Correct them. |
 /// | `NotRaftwire`, `Head`, `Version`, `ProbeResponse`, `Body`, `UnexpectedBytes`, `InvalidCall`, `InvalidCompression` | invalid bytes from the peer or a proxy | Check what listens at the address. |

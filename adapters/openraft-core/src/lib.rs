@@ -5,7 +5,7 @@
 //! # Copies
 //!
 //! The adapters replicate a command of type `Bytes` with only the copies of [`raftwire::buf`]. The table lists the other copies.
-//! No measurement is recorded for its size limits. `tests/shared/allocations.rs` counts the allocations of a write.
+//! The size limits in the table have no recorded measurement. `tests/shared/allocations.rs` counts the allocations of a write.
 //!
 //! | what is copied | when | why |
 //! |---|---|---|

@@ -4,7 +4,7 @@
 //! length of the payload: 3 | kind: 1 | flags: 1 | stream: 4 | payload
 //! ```
 //!
-//! Numbers are big-endian. The test below has the bytes of an example.
+//! A number after a colon is the field's size in bytes. Integers are big-endian. The test below has the bytes of an example.
 
 use bytes::{Buf, BufMut, BytesMut};
 

@@ -91,7 +91,7 @@ fn compact(store: &Store, keys: usize, name: &str) {
 
 fn main() {
     let is_measured = std::env::args().any(|argument| argument == "--bench");
-    // A test also exceeds `Options::large_lease_keys`, so that it runs the code for large leases.
+    // `cargo test` uses small sizes. Its lease still has more than `Options::large_lease_keys` keys, so the code for large leases runs.
     let (few, some, many) = if is_measured { (1000, 10_000, 100_000) } else { (20, 200, 2000) };
     let keys = std::env::args().skip(1).find_map(|argument| argument.parse().ok());
     let keys: usize = keys.unwrap_or(many);

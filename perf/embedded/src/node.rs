@@ -61,7 +61,7 @@ pub(super) fn record_latency(latency: Duration, commits: u64) {
     LATENCIES[(latency.as_secs_f32().to_bits() >> 16) as usize].fetch_add(commits, Relaxed);
 }
 
-/// Empties the histogram. Returns p50, p99, p99.9 and the maximum, or nothing without commits.
+/// Returns the p50, p99, p99.9 and maximum latency, and resets the histogram. The list is empty if no commit was recorded.
 pub(super) fn take_latencies_us() -> Vec<f64> {
     let (mut total, mut ranks) = (0_u64, Vec::new());
     // The loop skips empty buckets, because writing to their pages would raise the measured memory.

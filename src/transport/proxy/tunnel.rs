@@ -79,6 +79,8 @@ impl Server {
 
     /// Asks a SOCKS 5 proxy for a tunnel to `url`.
     ///
+    /// The table shows what each side sends. A number after a colon is the field's size in bytes. Other numbers are fixed bytes.
+    ///
     /// ```text
     ///            this member                                     the proxy
     /// greeting   05 | count: 1 | methods                         05 | method: 1

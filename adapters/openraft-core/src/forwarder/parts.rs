@@ -8,7 +8,7 @@
 //! the next request   ticket: 8
 //! ```
 //!
-//! The test below has the bytes of an example.
+//! A number after a colon is the field's size in bytes. The test below has the bytes of an example.
 
 use super::lock;
 use crate::format::BoxError;

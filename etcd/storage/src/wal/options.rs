@@ -7,7 +7,7 @@ use super::{PrepareSpares, SEGMENT_BYTES};
 pub struct WalOptions {
     /// The size of a segment. The default is 64,000,000 bytes.
     ///
-    /// The batch that reaches this size is the last batch of its segment.
+    /// Once a write has filled a segment to this size, the log continues in a new segment.
     pub segment_bytes: u64,
     /// Which thread prepares spare segments. The default is [`PrepareSpares::Background`].
     pub prepare: PrepareSpares,

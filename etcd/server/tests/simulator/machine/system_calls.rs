@@ -218,7 +218,7 @@ pub(crate) fn confine(worker: usize, seconds_max: u32) {
     let numbers = (0..CpuSet::count()).filter(|&number| allowed.is_set(number) == Ok(true));
     let number = numbers.cycle().nth(worker).expect("the program has a processor");
     let mut chosen = CpuSet::new();
-    // A failure only makes the run slower.
+    // If the thread cannot be bound to one processor, the simulation is slower but still correct.
     let _ = chosen.set(number).and_then(|()| sched_setaffinity(this_thread, &chosen));
     // With this policy, a woken thread lets the one that has woken it go to sleep first.
     // SAFETY: The pointer refers to a `sched_param`, which outlives the call.
