@@ -1,8 +1,9 @@
 //! The addresses of the nodes that the groups of a host have named.
 
+use crate::error::ErrorKind;
 use crate::id::{NodeId, member};
 use raftwire::raftpb::Message;
-use raftwire::transport::{PeerUrl, Transport};
+use raftwire::transport::{PeerUrl, Transport, TransportError};
 use raftwire::{GroupId, MemberId};
 use std::any::Any;
 use std::collections::HashMap;
@@ -12,6 +13,35 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 const URLS_MAX: usize = 4;
 
 const NO_ADDRESS: &str = "no membership has its address: call Host::add_node";
+
+/// Why the transport has no usable address for a node.
+#[derive(Clone, Debug)]
+pub(crate) struct NoRoute {
+    pub(crate) kind: ErrorKind,
+    pub(crate) reason: String,
+}
+
+impl NoRoute {
+    fn address(reason: impl Into<String>) -> Self {
+        Self { kind: ErrorKind::Address, reason: reason.into() }
+    }
+}
+
+impl From<TransportError> for NoRoute {
+    fn from(error: TransportError) -> Self {
+        let kind = match error {
+            TransportError::Stopped => ErrorKind::Stopped,
+            _ => ErrorKind::Address,
+        };
+        Self { kind, reason: error.to_string() }
+    }
+}
+
+impl From<NoRoute> for String {
+    fn from(fault: NoRoute) -> Self {
+        fault.reason
+    }
+}
 
 #[derive(Debug)]
 pub(crate) struct Directory {
@@ -30,7 +60,7 @@ struct Known {
     named: HashMap<GroupId, String>,
     urls: Vec<PeerUrl>,
     /// Why the last address cannot be used.
-    fault: Option<String>,
+    fault: Option<NoRoute>,
     /// Whether the transport got `urls` for a call. It then ignores the address in the node's requests.
     is_remote: bool,
     news: News,
@@ -81,8 +111,8 @@ impl Directory {
     fn with<I: NodeId, T>(
         &self,
         node: &I,
-        visit: impl FnOnce(MemberId, &mut Known) -> Result<T, String>,
-    ) -> Result<T, String> {
+        visit: impl FnOnce(MemberId, &mut Known) -> Result<T, NoRoute>,
+    ) -> Result<T, NoRoute> {
         let (mut nodes, member) = (self.nodes(), member(node));
         let known = nodes.entry(member).or_insert_with(|| Known {
             id: Box::new(node.clone()),
@@ -94,16 +124,16 @@ impl Directory {
         });
         // Groups may have different types for the same id.
         match known.id.downcast_ref::<I>().filter(|other| *other != node) {
-            Some(other) => Err(format!(
+            Some(other) => Err(NoRoute::address(format!(
                 "the ids {other:?} and {node:?} are both member {member}: \
                  change one of them, or display them differently"
-            )),
+            ))),
             None => visit(member, known),
         }
     }
 
     /// Replaces all addresses of a node by the one that the application names.
-    pub(crate) fn set<I: NodeId>(&self, node: &I, address: &str) -> Result<(), String> {
+    pub(crate) fn set<I: NodeId>(&self, node: &I, address: &str) -> Result<(), NoRoute> {
         self.with(node, |member, known| {
             known.leave_old_addresses();
             self.add_address(member, known, address);
@@ -137,7 +167,7 @@ impl Directory {
                 known.urls.insert(0, url);
                 (known.fault, known.news) = (None, known.news.max(News::Address));
             }
-            Err(fault) if known.urls.is_empty() => known.fault = Some(fault),
+            Err(fault) if known.urls.is_empty() => known.fault = Some(NoRoute::address(fault)),
             _ => {}
         }
         // A wrong address in one group must not cut off the others.
@@ -150,23 +180,23 @@ impl Directory {
         }
     }
 
-    fn update_peer(&self, member: MemberId, known: &mut Known) -> Result<(), String> {
+    fn update_peer(&self, member: MemberId, known: &mut Known) -> Result<(), NoRoute> {
         self.transport.peer(member).map_or(Ok(()), |_| self.set_peer(member, known))
     }
 
     /// Makes a peer of a node, if it has an address.
-    pub(crate) fn dial<I: NodeId>(&self, node: &I) -> Result<(), String> {
+    pub(crate) fn dial<I: NodeId>(&self, node: &I) -> Result<(), NoRoute> {
         self.with(node, |member, known| match member {
-            _ if member == self.local => {
-                Err(format!("the id {node:?} is member {member}, which is this host"))
-            }
-            _ if self.lacks_address(member, known) => Err(NO_ADDRESS.to_owned()),
+            _ if member == self.local => Err(NoRoute::address(format!(
+                "the id {node:?} is member {member}, which is this host"
+            ))),
+            _ if self.lacks_address(member, known) => Err(NoRoute::address(NO_ADDRESS)),
             _ => self.set_peer(member, known),
         })
     }
 
     /// Prepares a call to a node. It opens no streams, because the node may not know this one.
-    pub(crate) fn reach<I: NodeId>(&self, node: &I) -> Result<MemberId, String> {
+    pub(crate) fn reach<I: NodeId>(&self, node: &I) -> Result<MemberId, NoRoute> {
         self.with(node, |member, known| {
             if member == self.local {
                 return Ok(member);
@@ -176,7 +206,7 @@ impl Directory {
             }
             match &known.fault {
                 Some(fault) => Err(fault.clone()),
-                None if self.lacks_address(member, known) => Err(NO_ADDRESS.to_owned()),
+                None if self.lacks_address(member, known) => Err(NoRoute::address(NO_ADDRESS)),
                 None => Ok(member),
             }
         })
@@ -193,7 +223,7 @@ impl Directory {
         known.is_remote = true;
         if !known.urls.is_empty() {
             let added = self.transport.add_remote(member, &known.urls);
-            known.fault = added.err().map(|error| error.to_string());
+            known.fault = added.err().map(NoRoute::from);
         }
     }
 
@@ -201,7 +231,7 @@ impl Directory {
         known.urls.is_empty() && known.fault.is_none() && self.transport.peer(member).is_none()
     }
 
-    fn set_peer(&self, member: MemberId, known: &mut Known) -> Result<(), String> {
+    fn set_peer(&self, member: MemberId, known: &mut Known) -> Result<(), NoRoute> {
         let is_peer = self.transport.peer(member).is_some();
         let set = match std::mem::replace(&mut known.news, News::None) {
             _ if known.urls.is_empty() => None,
@@ -211,7 +241,7 @@ impl Directory {
             _ => Some(self.transport.set_peer(member, &known.urls)),
         };
         if let Some(set) = set {
-            known.fault = set.err().map(|error| error.to_string());
+            known.fault = set.err().map(NoRoute::from);
         }
         let Some(fault) = &known.fault else { return Ok(()) };
         // The node has left its old address, even if the new one is wrong.
@@ -222,7 +252,7 @@ impl Directory {
 
     /// Returns why the address of a node cannot be used.
     pub(crate) fn fault(&self, member: MemberId) -> Option<String> {
-        self.nodes().get(&member)?.fault.clone()
+        self.nodes().get(&member)?.fault.clone().map(String::from)
     }
 
     pub(crate) fn forget(&self, group: GroupId) {

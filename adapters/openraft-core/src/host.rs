@@ -2,7 +2,6 @@
 
 use crate::config::{HostConfig, adjust};
 use crate::directory::Directory;
-use crate::error::ErrorKind;
 use crate::fallback::Fallback;
 use crate::groups::Groups;
 use crate::wire::forwarded::{Answer, READ, REST, WRITE, WRITES};
@@ -16,7 +15,6 @@ use raftwire::{ClusterId, GroupId, MemberId};
 use std::io;
 use std::net::{TcpListener, ToSocketAddrs};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tokio::runtime::Handle;
 
 /// The inside of the `Host` of each adapter, which documents the methods.
@@ -32,7 +30,6 @@ pub struct Host {
     pub(crate) directory: Arc<Directory>,
     pub(crate) router: Arc<GroupRouter<Message>>,
     pub(crate) groups: Arc<Groups>,
-    is_stopped: Arc<AtomicBool>,
 }
 
 impl Host {
@@ -124,7 +121,6 @@ impl Host {
             directory,
             router,
             groups,
-            is_stopped: Arc::default(),
         })
     }
 
@@ -149,15 +145,7 @@ impl Host {
         }
     }
 
-    /// Returns the kind of error to report if a node's address cannot be added.
-    ///
-    /// A stopped transport rejects valid addresses too.
-    pub(crate) fn address_error_kind(&self) -> ErrorKind {
-        if self.is_stopped.load(Relaxed) { ErrorKind::Stopped } else { ErrorKind::Address }
-    }
-
     pub async fn stop(&self) {
-        self.is_stopped.store(true, Relaxed);
         self.transport.stop().await;
         // Each group refers to its raft, and the raft to this host.
         let groups: Vec<_> = self.groups.all().keys().copied().collect();

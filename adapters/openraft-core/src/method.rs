@@ -115,10 +115,8 @@ impl Host {
         timeout: Duration,
     ) -> Result<A, Error> {
         let request = method.encode(node, request)?;
-        let member = self
-            .directory
-            .reach(node)
-            .map_err(|it| method.unsent(self.address_error_kind(), node, it))?;
+        let member =
+            self.directory.reach(node).map_err(|it| method.unsent(it.kind, node, it.reason))?;
         if self.is_old_peer(member) {
             return Err(Error::old_peer(node));
         }
@@ -131,6 +129,6 @@ impl Host {
     pub fn add_node<I: NodeId>(&self, node: &I, address: &str) -> Result<(), Error> {
         let added = self.directory.set(node, address);
         let added = added.and_then(|()| self.directory.reach(node));
-        added.map(drop).map_err(|fault| Error::new(self.address_error_kind(), node, fault, false))
+        added.map(drop).map_err(|fault| Error::new(fault.kind, node, fault.reason, false))
     }
 }

@@ -88,8 +88,8 @@ impl<R: Release> Link<R> {
             Some(_) if host == self.host.id => {
                 Err("it is on this host, which has another replica of the group".to_owned())
             }
-            Some(_) => self.host.directory.dial(&number(host)),
-            None => self.host.directory.dial(id),
+            Some(_) => Ok(self.host.directory.dial(&number(host))?),
+            None => Ok(self.host.directory.dial(id)?),
         }
     }
 
@@ -106,7 +106,8 @@ impl<R: Release> Link<R> {
         let followed = || Some(Route { host: self.followed()?, inbox: inbox(*group, id) });
         let route = replica.routes().get(id).copied().or_else(followed);
         let route = route.ok_or("no membership names its host")?;
-        host.directory.reach(&number(route.host)).map(|_| route)
+        host.directory.reach(&number(route.host))?;
+        Ok(route)
     }
 
     /// Gives a request the number of its call, and the replica that sends it.
