@@ -93,7 +93,9 @@ fn present<'a, D: Deserializer<'a>>(reader: D) -> Result<Option<Option<u32>>, D:
 }
 
 /// Reads a map with the same calls as `serde_json::value::RawValue`. That type would need another feature of `serde_json`.
-fn like_raw_json<'a, D: Deserializer<'a>>(reader: D) -> Result<BTreeMap<String, String>, D::Error> {
+pub(super) fn like_raw_json<'a, D: Deserializer<'a>>(
+    reader: D,
+) -> Result<BTreeMap<String, String>, D::Error> {
     struct MapVisitor;
     impl<'a> Visitor<'a> for MapVisitor {
         type Value = BTreeMap<String, String>;

@@ -2,12 +2,12 @@ use super::read::read_as;
 use super::*;
 use bytes::Bytes;
 use proptest::prelude::*;
-use serde::de::{DeserializeOwned, IgnoredAny, MapAccess, Visitor};
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::fmt::{self, Debug};
+use std::fmt::Debug;
 use std::net::IpAddr;
 
 /// Reads as the first release does. Unlike `decode`, it needs no `Serialize`.
@@ -110,25 +110,13 @@ fn bytes_that_are_valid_text_stay_bytes() {
 
 #[test]
 fn reads_a_type_that_asks_for_raw_json() {
-    /// It makes the calls of `serde_json::value::RawValue`, which needs a feature.
     #[derive(Debug, PartialEq, Serialize)]
     struct Raw {
         json: String,
     }
     impl<'a> Deserialize<'a> for Raw {
         fn deserialize<D: Deserializer<'a>>(reader: D) -> Result<Self, D::Error> {
-            reader.deserialize_newtype_struct(read::RAW_JSON, Self { json: String::new() })
-        }
-    }
-    impl<'a> Visitor<'a> for Raw {
-        type Value = Self;
-
-        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("a map")
-        }
-
-        fn visit_map<M: MapAccess<'a>>(self, mut map: M) -> Result<Self, M::Error> {
-            Ok(map.next_entry()?.map_or(self, |(IgnoredAny, json)| Self { json }))
+            Ok(Self { json: fuzzing::like_raw_json(reader)?.into_values().collect() })
         }
     }
     check(Raw { json: "[1, 2]".into() });
