@@ -55,6 +55,7 @@ pub(super) fn outgoing<T: Send + 'static>() -> (UnboundedSender<T>, BoxStream<'s
 /// A histogram of the latencies of this process's commits.
 ///
 /// A latency is converted to seconds as an `f32`, whose upper 16 bits select the bucket. So a bucket is less than 1 % wide.
+/// A shared `hdrhistogram` would need a lock, and the benchmark would then measure the proposers' wait for it.
 static LATENCIES: [AtomicU64; 1 << 15] = [const { AtomicU64::new(0) }; 1 << 15];
 
 pub(super) fn record_latency(latency: Duration, commits: u64) {
