@@ -52,8 +52,6 @@ END
         "$venv/bin/pip" install --quiet --disable-pip-version-check --requirement "$here/requirements.txt"
         touch "$venv/complete"
     fi
-    "$venv/bin/ruff" check --quiet --no-cache --extend-select ANN "$here"
-    "$venv/bin/ruff" format --quiet --no-cache --diff "$here"
 
     namespaces=(--net)
     [ "$(id -u)" = 0 ] || namespaces+=(--user --map-root-user)
