@@ -8,7 +8,7 @@ use crate::service::Dispatcher;
 use crate::tasks;
 use std::sync::Arc;
 use tokio::time::error::Elapsed;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// All that belongs to one member. Clones refer to the same member.
 #[derive(Clone, Debug)]
@@ -42,8 +42,17 @@ impl Assembly {
 
     /// Stops the member so that its clients and the cluster hardly notice. Fails if its thread hangs.
     pub(crate) async fn stop(&self) -> Result<(), Elapsed> {
+        let (had_streams, deadline) = (self.clients.has_streams(), sleep(self.member.timeout));
         self.clients.drain().await;
         self.others.hand_over(Reason::Stop).await;
+        // Open streams keep etcd voting for one request timeout. That can save the quorum while another voter restarts.
+        if had_streams {
+            tokio::select! {
+                biased;
+                () = deadline => {}
+                () = self.others.wait_while_quorum_needs_this_member() => {}
+            }
+        }
         timeout(self.member.timeout, self.member.server.node.stop()).await
     }
 }

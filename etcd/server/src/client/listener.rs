@@ -121,6 +121,11 @@ impl Clients {
         (acceptor, http1)
     }
 
+    /// Returns whether a client has a watch or another gRPC stream open.
+    pub(crate) fn has_streams(&self) -> bool {
+        self.site.dispatcher.has_streams()
+    }
+
     /// Sends the clients to other members, and waits until the open calls have their answers.
     ///
     /// As in etcd, they have the time of a request. A call for a lock could wait forever. Watches and other streams

@@ -1,6 +1,6 @@
 //! Reports this member's health, and asks other members for their health.
 //!
-//! A healthy cluster sends these requests only before a leader stops, and while many leases expire.
+//! A healthy cluster sends these requests only before a member stops, and while many leases expire.
 
 use super::others::Others;
 use super::protocol::{DOWNGRADE, VITALS};
@@ -11,6 +11,8 @@ use hyper::{Request, Response, StatusCode};
 use prost::Message;
 use raftwire::MemberId;
 use std::time::Duration;
+use tokio::time::sleep;
+use tracing::info;
 
 /// A member has half an election timeout to answer, but at least this time.
 const ANSWER_TIME_MIN: Duration = Duration::from_millis(500);
@@ -109,5 +111,28 @@ impl Others {
         let (mut reports, voters) = (self.reports().await, self.member.status().voters);
         reports.retain(|(id, _)| voters.contains(&id.0));
         (reports, voters.len() / 2 + 1)
+    }
+
+    pub(crate) async fn wait_while_quorum_needs_this_member(&self) {
+        let mut has_logged = false;
+        while self.quorum_needs_this_member().await {
+            if !std::mem::replace(&mut has_logged, true) {
+                info!("this member delays its stop, because the cluster needs it for a quorum");
+            }
+            sleep(self.member.server.node.config().tick).await;
+        }
+    }
+
+    /// Returns whether the cluster has a quorum only with this member, until another voter recovers.
+    async fn quorum_needs_this_member(&self) -> bool {
+        let (member, voters) = (&self.member, self.member.status().voters);
+        // With fewer than three voters, the others can never form a quorum.
+        if voters.len() < 3 || !voters.contains(&member.id.0) || !Vitals::of(member).is_well {
+            return false;
+        }
+        let (reports, quorum) = self.reports_of_voters().await;
+        let well = reports.iter().filter(|(_, it)| it.may_be_well()).count();
+        let answering = reports.iter().filter(|(_, it)| *it != Report::Silent).count();
+        well < quorum && answering + 1 >= quorum
     }
 }

@@ -17,6 +17,7 @@ use futures_util::{FutureExt, StreamExt, stream};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::{Poll, ready};
+use tokio_util::task::TaskTracker;
 
 /// The size from which a request of low priority counts. A smaller one never reserves memory of its connection.
 const LASTING_BYTES_MIN: usize = 2 << 10;
@@ -58,6 +59,8 @@ pub(crate) struct Dispatcher {
     pub(crate) v2: V2,
     services: Arc<Services>,
     metrics: Metrics,
+    /// Counts the open gRPC streams.
+    streams: TaskTracker,
 }
 
 impl Dispatcher {
@@ -65,7 +68,12 @@ impl Dispatcher {
         let metrics =
             scrape::register(&member).expect("the names of the metrics are valid and differ");
         let v2 = V2::new(member.clone(), leader.clone());
-        Self { services: Arc::new(Services::new(&member, leader)), v2, metrics, member }
+        let services = Arc::new(Services::new(&member, leader));
+        Self { services, v2, metrics, member, streams: TaskTracker::new() }
+    }
+
+    pub(crate) fn has_streams(&self) -> bool {
+        !self.streams.is_empty()
     }
 
     /// Calls a method. `read` returns its requests, and runs only if the call is admitted.
@@ -93,6 +101,7 @@ impl Dispatcher {
         });
         let end = (method.kind != Kind::Unary && metadata.requires_leader)
             .then(|| loss_of_leader(self.member.clone()).boxed());
+        let open = (method.kind != Kind::Unary).then(|| self.streams.token());
         async move {
             let (answer, permit) = match running {
                 Ok((running, permit)) => (running.await, permit),
@@ -100,7 +109,7 @@ impl Dispatcher {
             };
             match answer {
                 Ok(Encoded::Stream(parts)) => {
-                    return Ok(Encoded::Stream(follow(parts, answering, permit, end)));
+                    return Ok(Encoded::Stream(follow(parts, answering, (permit, open), end)));
                 }
                 Ok(Encoded::Whole(ref message)) => answering.sent(1, message.len() - PREFIX_BYTES),
                 Ok(Encoded::Long { bytes, .. }) => answering.sent(1, bytes - PREFIX_BYTES),
@@ -145,16 +154,16 @@ async fn loss_of_leader(member: Arc<Member>) -> Error {
     Error::NoLeader
 }
 
-/// Counts the responses of a stream, and keeps its permit. Ends the stream with the error from `end`.
+/// Counts the responses of a stream, and keeps `guards` until the stream is dropped. Ends the stream with the error from `end`.
 fn follow(
     mut parts: ResponseBytes,
     mut answering: Answering,
-    permit: Option<Permit>,
+    guards: impl Send + 'static,
     mut end: Option<BoxFuture<'static, Error>>,
 ) -> ResponseBytes {
     let mut has_ended = false;
     let parts = stream::poll_fn(move |context| {
-        let _permit = &permit;
+        let _guards = &guards;
         if has_ended {
             return Poll::Ready(None);
         }

@@ -8,8 +8,8 @@ mod locks;
 
 use crate::support::load::StopOnDrop;
 use crate::support::{
-    Cluster, Program, Site, decode_pair, leased_put, range_request, tests_with_etcd, until_true,
-    wait,
+    Cluster, Program, Site, decode_pair, leased_put, range_request, tests_with_etcd, until,
+    until_true, wait,
 };
 use raftwire_etcd::messages::LeaseGrantRequest;
 use raftwire_memberkit::client::Client;
@@ -207,7 +207,30 @@ fn fail_over_beside(release: &'static str) {
     });
 }
 
+/// Stops a member that has a watch while another member is down. The third member must still commit.
+fn stop_with_a_bare_quorum(others: Program) {
+    // With this election timeout, a stop may take 17 s.
+    let cluster =
+        Cluster::new(3, &["--election-timeout=6000"]).run([others, Program::Raftwire, others]);
+    cluster.lead(1);
+    let _watch = wait(cluster[2].ready().client().watch("a"));
+    cluster.kill(3);
+    cluster[2].signal(Signal::TERM);
+    cluster[2].wait_for_log("delays its stop");
+    cluster[1].put("a", "1");
+    cluster[3].start(others);
+    assert!(until("the member ends", || cluster[2].exit_status()).success());
+    cluster[1].put("a", "2");
+}
+
+#[test]
+fn a_stop_keeps_a_bare_quorum() {
+    stop_with_a_bare_quorum(Program::Raftwire);
+}
+
 tests_with_etcd! {
+    a_stop_keeps_a_bare_quorum_beside_etcd_3_4: stop_with_a_bare_quorum(Program::Etcd("3.4"));
+    a_stop_keeps_a_bare_quorum_beside_etcd_3_7: stop_with_a_bare_quorum(Program::Etcd("3.7"));
     no_call_fails_and_no_member_ends_beside_etcd_3_4: fail_over_beside("3.4");
     no_call_fails_and_no_member_ends_beside_etcd_3_5: fail_over_beside("3.5");
     no_call_fails_and_no_member_ends_beside_etcd_3_6: fail_over_beside("3.6");

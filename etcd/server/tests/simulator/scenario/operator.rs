@@ -40,8 +40,8 @@ pub(crate) async fn await_service(cluster: &'static Cluster, host: &Host) {
 /// Stops all members at once. Each host then restarts its member, unless `Host::hold` prevents that.
 pub(crate) async fn stop_all(cluster: &Cluster) {
     note(0, "ADMIN", "stops all members");
-    let stopped = join_all(cluster.hosts().iter().map(|host| host.stop(ms(6000)))).await;
-    ensure!(Exit, stopped.iter().all(|it| *it), "a member still runs after 6 s");
+    let stopped = join_all(cluster.hosts().iter().map(|host| host.stop(ms(8000)))).await;
+    ensure!(Exit, stopped.iter().all(|it| *it), "a member still runs after 8 s");
 }
 
 pub(crate) async fn list(client: &mut Client, linearizable: bool) -> Option<Vec<ClusterMember>> {

@@ -176,3 +176,46 @@ fn a_new_voter_is_not_proposed_again_without_the_old_leader() {
         write(client).await.unwrap();
     });
 }
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_stopping_member_with_a_watch_votes_until_a_missing_voter_is_back() {
+    run_seeds(SEEDS, |case| {
+        with_cluster(Plan::quiet(3), async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let (stopping, staying) =
+                if case.seed % 2 == 0 { (leader, followers[0]) } else { (followers[0], leader) };
+            let watcher = &mut Client::at(cluster, stopping.number);
+            let _watch = watcher.connect().await.unwrap().watch_key("other").await;
+            let (missing, _held) = (followers[1].take_down(), stopping.hold());
+            let client = &mut Client::at(cluster, staying.number);
+            let (has_ended, ()) = tokio::join!(stopping.stop(ms(6000)), async {
+                sleep(ms(3000)).await;
+                within(ms(500), "to write", write(client)).await.unwrap();
+                drop(missing);
+            });
+            assert!(has_ended);
+            within(ms(500), "to write", write(client)).await.unwrap();
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_stop_is_delayed_only_with_a_watch_and_a_bare_quorum_and_for_at_most_7_s() {
+    for (has_watch, missing, limit_ms) in
+        [(true, 1, 7500), (false, 1, 1000), (true, 0, 1000), (true, 2, 1000)]
+    {
+        run_seeds(1, move |_| {
+            with_cluster(Plan::quiet(3), async |cluster| {
+                let (leader, followers) = roles(cluster);
+                let watcher = &mut Client::at(cluster, leader.number);
+                let connection = watcher.connect().await.unwrap();
+                let _watch =
+                    if has_watch { Some(connection.watch_key("other").await) } else { None };
+                let _held: Vec<_> = followers[..missing].iter().map(|it| it.take_down()).collect();
+                assert!(leader.stop(ms(limit_ms)).await, "watch: {has_watch}, missing: {missing}");
+            });
+        });
+    }
+}
