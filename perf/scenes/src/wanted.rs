@@ -86,16 +86,21 @@ fn silent_stream_ends(scene: &Scene, difference: &Difference, _: &[Figures]) -> 
 
 fn damaged_member_refuses(
     scene: &Scene,
-    Difference { key, worse, .. }: &Difference,
+    Difference { key, worse, better, .. }: &Difference,
     _: &[Figures],
 ) -> bool {
     let mut damaged = scene.events.iter().filter(|it| matches!(it.kind, Kind::Damage { .. }));
     // While a second event makes another voter unavailable, the damaged member keeps voting and cannot mend itself.
     let held = scene.events.get(1).map(|it| it.length).unwrap_or_default();
-    // A failed call waits until a later one succeeds. So the limit on the wait also limits the failures.
-    let is_short = key.measure == Measure::Longest
-        && u128::from(*worse) < (held + scene.patience() / 2).as_millis();
-    (key.measure == Measure::Failed || is_short) && damaged.any(|event| may_use(key, event.member))
+    let copy_ms = scene.links.bytes_per_s().map_or(0, |rate| scene.load.data_bytes * 1000 / rate);
+    let is_covered = match key.measure {
+        // A failed call waits until a later one succeeds. So the limit on the wait also limits the failures.
+        Measure::Failed => true,
+        Measure::Longest => u128::from(*worse) < (held + scene.patience() / 2).as_millis(),
+        Measure::Recovery => *worse <= key.measure.tolerated(better + copy_ms),
+        _ => false,
+    };
+    is_covered && damaged.any(|event| may_use(key, event.member))
 }
 
 fn damaged_member_is_alone(
@@ -146,6 +151,22 @@ mod tests {
         assert!(!is_wanted(stall, 50, 15_000) && !is_wanted(stall, 15_000, 1500));
         assert!(!is_wanted(Kind::Restart { is_killed: true }, 3000, 3000));
         assert!(!is_wanted(Kind::Burst { puts: 32, bytes: 1 << 20 }, 15_000, 15_000));
+    }
+
+    #[test]
+    fn damage_excuses_a_late_recovery_only_for_the_time_of_one_copy() {
+        let is_wanted = |megabits, ms| {
+            let mut scene = Scene::draw(0);
+            let kind = Kind::Damage { is_superseded: true, while_stopped: false };
+            scene.events = vec![Event { kind, ..scene.events[0] }];
+            (scene.links.megabits, scene.load.data_bytes) = (megabits, 12_500_000);
+            let key =
+                Key { measure: Measure::Recovery, client: String::new(), call: String::new() };
+            let run = |ms| [Figures([(key.clone(), (ms, String::new()))].into())];
+            damaged_member_refuses(&scene, &worse(&run(ms), &run(300))[0], &[])
+        };
+        assert!(is_wanted(Some(10), 11_000));
+        assert!(!is_wanted(Some(10), 20_000) && !is_wanted(None, 11_000));
     }
 
     #[test]
