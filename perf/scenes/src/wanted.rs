@@ -97,7 +97,7 @@ fn damaged_member_refuses(
         // A failed call waits until a later one succeeds. So the limit on the wait also limits the failures.
         Measure::Failed => true,
         Measure::Longest => u128::from(*worse) < (held + scene.patience() / 2).as_millis(),
-        Measure::Recovery => *worse <= key.measure.tolerated(better + copy_ms),
+        Measure::Recovery => *worse <= key.measure.tolerated(*better) + copy_ms,
         _ => false,
     };
     is_covered && damaged.any(|event| may_use(key, event.member))
