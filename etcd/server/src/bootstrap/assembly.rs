@@ -8,7 +8,8 @@ use crate::service::Dispatcher;
 use crate::tasks;
 use std::sync::Arc;
 use tokio::time::error::Elapsed;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
+use tracing::info;
 
 /// All that belongs to one member. Clones refer to the same member.
 #[derive(Clone, Debug)]
@@ -42,15 +43,17 @@ impl Assembly {
 
     /// Stops the member so that its clients and the cluster hardly notice. Fails if its thread hangs.
     pub(crate) async fn stop(&self) -> Result<(), Elapsed> {
-        let (had_streams, deadline) = (self.clients.has_streams(), sleep(self.member.timeout));
+        let deadline = Instant::now() + self.member.timeout;
+        let had_streams = self.clients.has_streams();
         self.clients.drain().await;
         self.others.hand_over(Reason::Stop).await;
-        // Open streams keep etcd voting for one request timeout. That can save the quorum while another voter restarts.
-        if had_streams {
-            tokio::select! {
-                biased;
-                () = deadline => {}
-                () = self.others.wait_while_quorum_needs_this_member() => {}
+        // After SIGTERM, etcd waits one request timeout for open streams, and votes meanwhile. That gives a missing voter
+        // time to restart. This member waits as long, but only if the quorum needs it.
+        if had_streams && timeout_at(deadline, self.others.need_this_voter()).await == Ok(true) {
+            info!("this member delays its stop, because the cluster needs it for a quorum");
+            if timeout_at(deadline, self.member.server.node.ended()).await.is_err() {
+                // This member may have won an election during the wait.
+                self.others.hand_over(Reason::Stop).await;
             }
         }
         timeout(self.member.timeout, self.member.server.node.stop()).await

@@ -11,8 +11,6 @@ use hyper::{Request, Response, StatusCode};
 use prost::Message;
 use raftwire::MemberId;
 use std::time::Duration;
-use tokio::time::sleep;
-use tracing::info;
 
 /// A member has half an election timeout to answer, but at least this time.
 const ANSWER_TIME_MIN: Duration = Duration::from_millis(500);
@@ -113,25 +111,16 @@ impl Others {
         (reports, voters.len() / 2 + 1)
     }
 
-    pub(crate) async fn wait_while_quorum_needs_this_member(&self) {
-        let mut has_logged = false;
-        while self.quorum_needs_this_member().await {
-            if !std::mem::replace(&mut has_logged, true) {
-                info!("this member delays its stop, because the cluster needs it for a quorum");
-            }
-            sleep(self.member.server.node.config().tick).await;
-        }
-    }
-
-    /// Returns whether the cluster has a quorum only with this member, until another voter recovers.
-    async fn quorum_needs_this_member(&self) -> bool {
+    /// Returns whether the other voters need this member for a quorum, because one of them is down or sick.
+    pub(crate) async fn need_this_voter(&self) -> bool {
         let (member, voters) = (&self.member, self.member.status().voters);
-        // With fewer than three voters, the others can never form a quorum.
+        // With fewer than three voters, each stop ends the quorum. Waiting would only postpone that outage.
         if voters.len() < 3 || !voters.contains(&member.id.0) || !Vitals::of(member).is_well {
             return false;
         }
         let (reports, quorum) = self.reports_of_voters().await;
         let well = reports.iter().filter(|(_, it)| it.may_be_well()).count();
+        // A sick voter may still vote, so it can form a quorum with this member.
         let answering = reports.iter().filter(|(_, it)| *it != Report::Silent).count();
         well < quorum && answering + 1 >= quorum
     }

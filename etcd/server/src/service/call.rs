@@ -154,7 +154,9 @@ async fn loss_of_leader(member: Arc<Member>) -> Error {
     Error::NoLeader
 }
 
-/// Counts the responses of a stream, and keeps `guards` until the stream is dropped. Ends the stream with the error from `end`.
+/// Counts the responses of a stream, and ends the stream with the error from `end`.
+///
+/// The returned stream holds `guards` until it is dropped.
 fn follow(
     mut parts: ResponseBytes,
     mut answering: Answering,

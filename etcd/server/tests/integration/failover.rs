@@ -209,7 +209,7 @@ fn fail_over_beside(release: &'static str) {
 
 /// Stops a member that has a watch while another member is down. The third member must still commit.
 fn stop_with_a_bare_quorum(others: Program) {
-    // With this election timeout, a stop may take 17 s.
+    // The long election timeout makes the member wait 17 s, which is enough for a put on a busy machine.
     let cluster =
         Cluster::new(3, &["--election-timeout=6000"]).run([others, Program::Raftwire, others]);
     cluster.lead(1);

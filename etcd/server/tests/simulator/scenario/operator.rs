@@ -40,6 +40,7 @@ pub(crate) async fn await_service(cluster: &'static Cluster, host: &Host) {
 /// Stops all members at once. Each host then restarts its member, unless `Host::hold` prevents that.
 pub(crate) async fn stop_all(cluster: &Cluster) {
     note(0, "ADMIN", "stops all members");
+    // A member with a watch may wait 7 s, if it finds that another member has ended first.
     let stopped = join_all(cluster.hosts().iter().map(|host| host.stop(ms(8000)))).await;
     ensure!(Exit, stopped.iter().all(|it| *it), "a member still runs after 8 s");
 }

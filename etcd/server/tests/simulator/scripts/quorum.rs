@@ -12,7 +12,7 @@ use crate::scenario::outages::{cut, split};
 use crate::scenario::{with_cluster, with_judges};
 use raftwire_etcd::messages::*;
 use raftwire_mvcc::messages::{RangeRequest, RangeResponse, WatchResponse};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
 const SEEDS: u64 = 4;
@@ -179,17 +179,18 @@ fn a_new_voter_is_not_proposed_again_without_the_old_leader() {
 
 #[test]
 #[ignore = "it is slow without optimisation"]
-fn a_stopping_member_with_a_watch_votes_until_a_missing_voter_is_back() {
-    run_seeds(SEEDS, |case| {
+fn a_stopping_member_with_a_watch_bridges_the_restart_of_another_voter() {
+    run_seeds(12, |case| {
         with_cluster(Plan::quiet(3), async |cluster| {
             let (leader, followers) = roles(cluster);
-            let (stopping, staying) =
-                if case.seed % 2 == 0 { (leader, followers[0]) } else { (followers[0], leader) };
+            let mut hosts = [leader, followers[0], followers[1]];
+            hosts.rotate_left(usize::try_from(case.seed % 3).unwrap());
+            let [stopping, staying, restarting] = hosts;
             let watcher = &mut Client::at(cluster, stopping.number);
             let _watch = watcher.connect().await.unwrap().watch_key("other").await;
-            let (missing, _held) = (followers[1].take_down(), stopping.hold());
+            let (missing, _held) = (restarting.take_down(), stopping.hold());
             let client = &mut Client::at(cluster, staying.number);
-            let (has_ended, ()) = tokio::join!(stopping.stop(ms(6000)), async {
+            let (has_ended, ()) = tokio::join!(stopping.stop(ms(7500)), async {
                 sleep(ms(3000)).await;
                 within(ms(500), "to write", write(client)).await.unwrap();
                 drop(missing);
@@ -202,10 +203,8 @@ fn a_stopping_member_with_a_watch_votes_until_a_missing_voter_is_back() {
 
 #[test]
 #[ignore = "it is slow without optimisation"]
-fn a_stop_is_delayed_only_with_a_watch_and_a_bare_quorum_and_for_at_most_7_s() {
-    for (has_watch, missing, limit_ms) in
-        [(true, 1, 7500), (false, 1, 1000), (true, 0, 1000), (true, 2, 1000)]
-    {
+fn a_stop_takes_7_s_only_with_a_watch_and_a_bare_quorum() {
+    for (has_watch, missing, seconds) in [(true, 1, 7), (false, 1, 0), (true, 0, 0), (true, 2, 0)] {
         run_seeds(1, move |_| {
             with_cluster(Plan::quiet(3), async |cluster| {
                 let (leader, followers) = roles(cluster);
@@ -214,7 +213,13 @@ fn a_stop_is_delayed_only_with_a_watch_and_a_bare_quorum_and_for_at_most_7_s() {
                 let _watch =
                     if has_watch { Some(connection.watch_key("other").await) } else { None };
                 let _held: Vec<_> = followers[..missing].iter().map(|it| it.take_down()).collect();
-                assert!(leader.stop(ms(limit_ms)).await, "watch: {has_watch}, missing: {missing}");
+                let begin = Instant::now();
+                assert!(leader.stop(ms(10_000)).await);
+                assert_eq!(
+                    begin.elapsed().as_secs(),
+                    seconds,
+                    "watch: {has_watch}, missing: {missing}"
+                );
             });
         });
     }
