@@ -215,8 +215,9 @@ fn a_stop_takes_7_s_only_with_a_watch_and_a_bare_quorum() {
                 let _held: Vec<_> = followers[..missing].iter().map(|it| it.take_down()).collect();
                 let begin = Instant::now();
                 assert!(leader.stop(ms(10_000)).await);
+                // The simulated clocks drift, so the time is rounded.
                 assert_eq!(
-                    begin.elapsed().as_secs(),
+                    (begin.elapsed() + ms(500)).as_secs(),
                     seconds,
                     "watch: {has_watch}, missing: {missing}"
                 );
