@@ -31,8 +31,11 @@ impl Session {
             let is_known = M::knows_message_type(*message_type)
                 && entries.iter().all(|entry| M::knows_entry_type(entry.entry_type));
             assert!(is_known, "frame {position} has a type that the decoder must refuse");
-            let what = format_args!("frame {position} differs from that of raftwire's `Message`");
-            assert_same(&Essence::of(&frame.message), &Essence::of(&expected.message), what);
+            assert_same(
+                &Essence::of(&frame.message),
+                &Essence::of(&expected.message),
+                format_args!("frame {position} differs from that of raftwire's `Message`"),
+            );
         }
         match error.map(|error| error.kind) {
             Some(DecodeErrorKind::MessageType(found)) if !M::knows_message_type(found) => {}
