@@ -95,10 +95,12 @@ def codec_rivals: present(["quick-protobuf", "buffa", "plain prost", "etcd"]);
 
 def codec_operations: "encode", "decode", "decode with copy", "decode in place";
 
-# Says how the reports were measured.
+# Says how the reports were measured. Each machine is named with its own commits, and the newest run comes first.
 def origin:
-    (map(.versions.commit // "unknown") | groups(.) | map(.[0])) as $commits
-    | "\(map(.run.mode) | unique | join(" and ")) runs of \(if $commits[1] then "earlier commits" else "an earlier commit" end) "
-        + "(\($commits | join(", "))) on \(map("\(.machine.cores) cores of \(.machine.cpu)") | unique | join(" and "))";
+    sort_by(-.run.started_unix_s) | groups([.run.mode, .machine.cores, .machine.cpu])
+    | map((map(.versions.commit // "unknown") | unique) as $commits | .[0]
+        | "\(.run.mode) runs of \(if $commits[1] then "commits" else "commit" end) \($commits | join(" and ")) "
+            + "on \(.machine.cores) cores of \(.machine.cpu | gsub("\\((R|TM)\\)| Processor"; ""))")
+    | join(", and from ");
 
 def disturbance: .run.used_by_others | select(. > 0.1) | "other programs took \(. * 100 | figure(3)) % of the processors' time";
