@@ -80,8 +80,7 @@ def losses:
     # These metrics are parts of others, or follow from others.
     (clear_losses | map(select(.metric | test("^(leader|follower|pass)_|^(cpu_above_raft|share_of_tonic|relayed_per_byte|round_trips|throughput)$") | not))
         | group_by([.part, .subject, .against])[]
-        | [.[0].subject, .[0].against, (group_by(.metric) | map(max_by(.factor)) | sort_by(-.factor) | map("\(.metric | words) \(size)") | join(", "))] | line),
-    "", .[0].loss_rule;
+        | [.[0].subject, .[0].against, (group_by(.metric) | map(max_by(.factor)) | sort_by(-.factor) | map("\(.metric | words) \(size)") | join(", "))] | line);
 
 def block($name; $loads):
     if $name == "origin" then "The figures come from \(origin)."

@@ -120,6 +120,7 @@ section("Reports"), "", (.[] | source), "- [\($replace)](\($replace)): the outpu
         | side_by_side([["rate", "per second"], ["relayed_per_byte", "bytes per byte"], ["cpu", "CPU µs"]] | beside([$compressing, "etcd"]))),
     section("Beside the last release"), last_release),
 section("All losses"), "",
-"A number is raftwire's figure divided by the rival's. [A rule](../../docs/results.md#where-raftwire-loses) says which losses are clear.",
+"A number is raftwire's figure divided by the rival's.", "",
+.[0].loss_rule,
 (.[] | losses),
 section("Missed goals"), missed_goals
