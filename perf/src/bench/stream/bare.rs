@@ -4,7 +4,7 @@
 //! answer is a head. The receiver looks at the heads only. The first head of each write also has
 //! the length of that write.
 
-use std::io::{self, IoSlice, Read, Write};
+use std::io::{self, IoSlice, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::fd::{AsFd, AsRawFd};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -14,6 +14,7 @@ use bytes::{Buf, BufMut, Bytes};
 use nix::errno::Errno;
 use nix::libc;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::socket::{MsgFlags, recv};
 
 use super::message::{Arrived, Message};
 use super::protocol::{LEADER, Start};
@@ -174,18 +175,27 @@ impl Connection {
         let room =
             (READ_MESSAGES * (HEAD_BYTES + payload_bytes)).clamp(READ_BYTES_MIN, READ_BYTES_MAX);
         self.await_rest(room)?;
-        let read = match self.socket.read(&mut self.received[READ_START..][..room]) {
-            Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-            // A tracer that attaches interrupts a call with a timeout.
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => 0,
-            read => read?,
-        };
+        let read = self.receive(room)?;
         self.read += read as u64;
         self.deliver(READ_START + read, stub);
         Ok(())
     }
 
+    /// Reads up to `room` bytes. It blocks only if the socket has no threshold.
+    fn receive(&mut self, room: usize) -> io::Result<usize> {
+        // A blocking read would take a part, and then wait for the whole threshold again. The peer may never send that much.
+        let flags = if self.threshold > 1 { MsgFlags::MSG_DONTWAIT } else { MsgFlags::empty() };
+        match recv(self.socket.as_raw_fd(), &mut self.received[READ_START..][..room], flags) {
+            Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
+            // A tracer that attaches interrupts a call with a timeout.
+            Err(Errno::EINTR) => Ok(0),
+            read => Ok(read?),
+        }
+    }
+
     /// Sleeps until the rest of the peer's write has arrived, or `room` bytes of it.
+    ///
+    /// Linux ends the sleep earlier if the receive window is nearly full.
     #[expect(unsafe_code, reason = "nix, rustix and socket2 lack `SO_RCVLOWAT`")]
     fn await_rest(&mut self, room: usize) -> io::Result<()> {
         let rest = usize::try_from(self.announced.saturating_sub(self.read)).unwrap_or(room);
@@ -199,7 +209,6 @@ impl Connection {
                 return Err(io::Error::last_os_error());
             }
         }
-        // A blocking read would take a part, and then wait for the whole threshold again.
         let mut readable = [PollFd::new(self.socket.as_fd(), PollFlags::POLLIN)];
         while threshold > 1
             && let Err(error) = poll(&mut readable, PollTimeout::NONE)
@@ -313,6 +322,22 @@ impl Sender {
 mod tests {
     use super::super::protocol::{Answers, FOLLOWER, Run};
     use super::*;
+
+    #[test]
+    fn a_read_of_less_than_the_threshold_does_not_block() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut peer = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let mut connection = Connection::new(listener.accept().unwrap().0).unwrap();
+        peer.write_all(&[0; AWAITED_BYTES_MIN]).unwrap();
+        connection.announced = AWAITED_BYTES_MIN as u64;
+        connection.await_rest(READ_BYTES_MIN).unwrap();
+        // This leaves less than the threshold in the socket, as an early end of the sleep does.
+        assert_eq!(connection.receive(1).unwrap(), 1);
+
+        let (sender, read) = std::sync::mpsc::channel();
+        std::thread::spawn(move || sender.send(connection.receive(READ_BYTES_MIN).unwrap()));
+        assert_eq!(read.recv_timeout(SILENCE_MAX), Ok(AWAITED_BYTES_MIN - 1));
+    }
 
     #[test]
     fn moves_copied_and_gathered_payloads_of_any_size() {
