@@ -181,13 +181,14 @@ impl Connection {
         Ok(())
     }
 
-    /// Reads up to `room` bytes. It blocks only if the socket has no threshold.
+    /// Reads up to `room` bytes from the socket. The read does not block if `SO_RCVLOWAT` is above 1.
     fn receive(&mut self, room: usize) -> io::Result<usize> {
-        // A blocking read would take a part, and then wait for the whole threshold again. The peer may never send that much.
+        // If the socket holds fewer than `SO_RCVLOWAT` bytes, a blocking read takes them and then sleeps
+        // until `SO_RCVLOWAT` new bytes arrive. The peer may never send that many.
         let flags = if self.threshold > 1 { MsgFlags::MSG_DONTWAIT } else { MsgFlags::empty() };
         match recv(self.socket.as_raw_fd(), &mut self.received[READ_START..][..room], flags) {
             Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
-            // A tracer that attaches interrupts a call with a timeout.
+            // If the socket has a read timeout, attaching strace makes the read fail with EINTR.
             Err(Errno::EINTR) => Ok(0),
             read => Ok(read?),
         }
@@ -195,7 +196,7 @@ impl Connection {
 
     /// Sleeps until the rest of the peer's write has arrived, or `room` bytes of it.
     ///
-    /// Linux ends the sleep earlier if the receive window is nearly full.
+    /// Linux wakes the thread with fewer bytes if the TCP receive window is nearly full.
     #[expect(unsafe_code, reason = "nix, rustix and socket2 lack `SO_RCVLOWAT`")]
     fn await_rest(&mut self, room: usize) -> io::Result<()> {
         let rest = usize::try_from(self.announced.saturating_sub(self.read)).unwrap_or(room);
@@ -331,7 +332,7 @@ mod tests {
         peer.write_all(&[0; AWAITED_BYTES_MIN]).unwrap();
         connection.announced = AWAITED_BYTES_MIN as u64;
         connection.await_rest(READ_BYTES_MIN).unwrap();
-        // This leaves less than the threshold in the socket, as an early end of the sleep does.
+        // Take one byte, so that the socket holds fewer than `SO_RCVLOWAT` bytes.
         assert_eq!(connection.receive(1).unwrap(), 1);
 
         let (sender, read) = std::sync::mpsc::channel();
