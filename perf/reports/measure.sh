@@ -4,6 +4,7 @@
 #     measure.sh RAFTWIRE LAST_RELEASE [NAME...]
 #
 # RAFTWIRE is the command `raftwire`. LAST_RELEASE is that command or the member of the last release.
+# The reports `last-release/NAME` need its command.
 # Keep both in `target`, because the reports name them. A NAME, such as `failover`, selects one report.
 # `main` selects the loads of `bench --against etcd`. If a report fails, its older file stays, and the others still run.
 set -euo pipefail
@@ -43,29 +44,35 @@ declare -A options=(
     [distance-pods]='client --against etcd --compression --values pods --operation kubernetes --clients 64 --objects 2000 --bandwidth 20Mbit --round-trip 2ms'
     [distance-random]='client --against etcd --compression --values random --operation put --clients 64 --value-bytes 4096 --repetitions 15 --duration 1s'
 )
+# `codec` and `embed` cannot run another build, so the last release measures these loads by itself.
+# It lacks the options of the other variants of `embed`.
+for name in codec embed embed-4KiB embed-64KiB distance-adapters-2ms distance-adapters-40ms; do
+    options[last-release/$name]=${options[$name]% --against etcd}
+done
 [ $# -gt 0 ] || set -- "${!options[@]}"
 read -r -a names <<<"${*/#main/${main[*]}}"
 for name in "${names[@]}"; do
     [ -n "${options[$name]:-}" ] || { echo "measure.sh: there is no report '$name'. Choose from: main ${!options[*]}" >&2 && exit 2; }
 done
 
-# measure ARGUMENT...: prints a report.
+# measure PROGRAM ARGUMENT...: prints a report.
 measure() {
     # If etcd's programs do not build, the command measures without them, and succeeds. A short run shows that first.
     if [[ $* == *'--against etcd'* ]]; then
-        [[ $("$raftwire" bench codec --against etcd --shape 1x64 --duration 5ms --json) == *'"contender":"etcd '* ]] || return 1
+        [[ $("$1" bench codec --against etcd --shape 1x64 --duration 5ms --json) == *'"contender":"etcd '* ]] || return 1
     fi
-    "$raftwire" bench "$@" --full --json
+    "$1" bench "${@:2}" --full --json
 }
 
 failed=()
 for name in "${names[@]}"; do
     read -r -a arguments <<<"${options[$name]}"
-    # `embed` cannot run another build, and `data` would take too long.
-    [[ ${arguments[0]} == embed || $name == data ]] || arguments+=(--last-release "$release")
-    file=perf/reports/$today-$name.json
+    # `data` would take too long with a second build.
+    [[ ${arguments[0]} =~ ^(codec|embed)$ || $name == data ]] || arguments+=(--last-release "$release")
+    program=$raftwire file=perf/reports/$today-$name.json
+    [[ $name != last-release/* ]] || program=$release file=perf/reports/$name.json
     echo "measuring $file"
-    report=$(measure "${arguments[@]}") || { failed+=("$name") && continue; }
+    report=$(measure "$program" "${arguments[@]}") || { failed+=("$name") && continue; }
     rm -f perf/reports/????-??-??-"$name".json
     # The paths in a published report are relative to the checkout.
     printf '%s\n' "${report//"$PWD/"}" >"$file"

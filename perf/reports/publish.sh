@@ -25,7 +25,7 @@ render() { jq -n -r -L perf/reports "${@:2}" -f "perf/reports/$1" "${reports[@]}
 render pages.jq -j --rawfile page README.md >"$new/README.md"
 render pages.jq -j --rawfile page docs/results.md >"$new/results.md"
 render speed.jq >"$new/speed.svg"
-render tables.jq --arg replace "${replace[-1]##*/}" >"$new/tables.md"
+render tables.jq --slurpfile released <(cat perf/reports/last-release/*.json) --arg replace "${replace[-1]##*/}" >"$new/tables.md"
 # No document changes unless all of them could be rendered.
 for file in README.md docs/results.md docs/speed.svg perf/reports/tables.md; do
     cp "$new/${file##*/}" "$file"

@@ -86,6 +86,22 @@ def last_release:
     "Better figures: \(map(select(.is_apart and .factor < 1 / 1.1)) | length). Worse figures: \($worse | length).",
     ($worse | table("figure", "worse by a factor of"; (.name | words), (.factor | figure(2))));
 
+# Compares the loads that the last release has measured by itself. $released holds those reports.
+def released_library:
+    ([$released[] | loads_of_report[] | {(load_key): .}] | reverse | add) as $old
+    | def change($contender; $name):
+        [., $old[load_key] | median($contender; $name)] | if .[0] and .[1] > 0 then .[0] / .[1] | figure(2) else "" end;
+    def changes($rival; $columns):
+        table($columns[] | "\(.[1]): release", "now", "x release", "the same for \($rival)";
+            $columns[][0] as $name | ($old[load_key], . | metric("raftwire"; $name) | spread), change("raftwire", $rival; $name));
+    map(select($old[load_key]))
+    | "", "`codec` and `embed` cannot alternate with another build, and `--last-release` adds nothing to them. So the release has [its own reports](last-release), from \($released | origin).",
+    "The rival's column shows how much the machine and the benchmark have changed between the runs. Only a change beyond that is raftwire's.",
+    "The release has \([$released[].parts[].conditions["openraft, raft-rs"] | values] | unique | join(", ")).",
+    "It reports no percentiles of commits, and lacks `--pack`, `--vector`, `--prost`, `--at-follower` and `--production`.",
+    (only(codec_operations) | changes("plain prost"; [["time", "ns"], ["pass_p99", "p99 of a pass"], ["pass_max", "slowest pass"]])),
+    (map(select(.part == "embed")) | sort_by(.operation, .distance != null) | changes("plain socket"; [["rate", "per second"], ["cpu", "CPU µs"]]));
+
 def losses:
     def size: if .theirs > 0 and .ours > 0 then .ours / .theirs | figure(3) else "\(.ours | figure(3)) against \(.theirs | figure(3))" end;
     def cell: group_by(.against) | map("**\(.[0].against):** " + (map("\(.metric | words) \(size)") | join(", "))) | join(". ");
@@ -118,7 +134,8 @@ section("Reports"), "", (.[] | source), "- [\($replace)](\($replace)): the outpu
     section("Compression"),
     (map(select(.by[$compressing].rate))
         | side_by_side([["rate", "per second"], ["relayed_per_byte", "bytes per byte"], ["cpu", "CPU µs"]] | beside([$compressing, "etcd"]))),
-    section("Beside the last release"), last_release),
+    section("Beside the last release"), last_release,
+    section("The library beside the last release"), released_library),
 section("All losses"), "",
 "A number is raftwire's figure divided by the rival's.", "",
 .[0].loss_rule,
