@@ -25,7 +25,7 @@ def panel($left; $top; $title; $name; $unit):
 # The caption names only the reports that supply a panel.
 reports | map(select(any(.loads[]; [.operation, .place] | IN(panels[][:2]))))
 | "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 800 256\" width=\"800\" height=\"256\" font-size=\"12\" role=\"img\">",
-"<title>The CPU time that raftwire and its fastest rivals take to encode, decode, send and commit</title>",
+"<title>The time that raftwire and its fastest rivals take to encode, decode, send and commit</title>",
 "<style>text{font-family:system-ui,Helvetica,Arial,sans-serif;fill:#1f2328}path{stroke:#1f2328}.page{fill:#fff}.note{fill:#59636e}.rival{fill:#afb8c1}.raftwire{fill:#1f9d77}"
     + "@media(prefers-color-scheme:dark){text{fill:#f0f6fc}path{stroke:#f0f6fc}.page{fill:#0d1117}.note{fill:#9198a1}.rival{fill:#656d76}}</style>",
 "<rect class=\"page\" width=\"800\" height=\"256\"/>",

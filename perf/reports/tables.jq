@@ -92,15 +92,18 @@ def released_library:
     | def change($contender; $name):
         [., $old[load_key] | median($contender; $name)] | if .[0] and .[1] > 0 then .[0] / .[1] | figure(2) else "" end;
     def changes($rival; $columns):
-        table($columns[] | "\(.[1]): release", "now", "x release", "the same for \($rival)";
-            $columns[][0] as $name | ($old[load_key], . | metric("raftwire"; $name) | spread), change("raftwire", $rival; $name));
+        $columns[] as [$name, $title]
+        | table("\($title): release", "now", "now / release", "the same for \($rival)";
+            ($old[load_key], . | metric("raftwire"; $name) | spread), change("raftwire", $rival; $name));
     map(select($old[load_key]))
     | "", "`codec` and `embed` cannot alternate with another build, and `--last-release` adds nothing to them. So the release has [its own reports](last-release), from \($released | origin).",
-    "The rival's column shows how much the machine and the benchmark have changed between the runs. Only a change beyond that is raftwire's.",
+    "The rival's column shows how much the machine and the benchmark have changed between the runs. A change beyond that may be raftwire's.",
+    "Ratios come from the medians before rounding. The slowest pass is a single sample.",
     "The release has \([$released[].parts[].conditions["openraft, raft-rs"] | values] | unique | join(", ")).",
     "It reports no percentiles of commits, and lacks `--pack`, `--vector`, `--prost`, `--at-follower` and `--production`.",
     (only(codec_operations) | changes("plain prost"; [["time", "ns"], ["pass_p99", "p99 of a pass"], ["pass_max", "slowest pass"]])),
-    (map(select(.part == "embed")) | sort_by(.operation, .distance != null) | changes("plain socket"; [["rate", "per second"], ["cpu", "CPU µs"]]));
+    (map(select(.part == "embed")) | sort_by(.operation, .distance != null)
+        | changes("plain socket"; [["rate", "per second"], ["cpu", "CPU µs"], ["allocations", "allocations"], ["memory", "memory, bytes"]]));
 
 def losses:
     def size: if .theirs > 0 and .ours > 0 then .ours / .theirs | figure(3) else "\(.ours | figure(3)) against \(.theirs | figure(3))" end;
