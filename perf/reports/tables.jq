@@ -94,7 +94,8 @@ def released_library:
     def changes($rival; $columns):
         $columns[] as [$name, $title]
         | table("\($title): release", "now", "now / release", "the same for \($rival)";
-            ($old[load_key], . | metric("raftwire"; $name) | spread), change("raftwire", $rival; $name));
+            ($old[load_key], . | metric("raftwire"; $name) | if .min == .max then .value | figure(2) else spread end),
+            change("raftwire", $rival; $name));
     map(select($old[load_key]))
     | "", "`codec` and `embed` cannot alternate with another build, and `--last-release` adds nothing to them. So the release has [its own reports](last-release), from \($released | origin).",
     "The rival's column shows how much the machine and the benchmark have changed between the runs. A change beyond that may be raftwire's.",
