@@ -46,7 +46,7 @@ impl HttpHandler for PeerPort {
 ///
 /// Member 1 leads, also if the machine is busy. The result has its peer port.
 fn start() -> (Cluster<Local>, Arc<PeerPort>) {
-    let mut cluster = Cluster::linked_local(|config| {
+    let cluster = Cluster::linked_local(|config| {
         config.request_timeout = Duration::from_secs(60);
         config.wal.segment_bytes = 1 << 20;
         // Only member 2 starts elections. It cannot win while member 3 follows a leader.
@@ -57,10 +57,13 @@ fn start() -> (Cluster<Local>, Arc<PeerPort>) {
         // With pre-vote, member 3 would start an election as soon as its link to the leader is cut.
         config.pre_vote = config.id.0 != 3;
     });
+    start_with_leases(cluster)
+}
+
+fn start_with_leases(mut cluster: Cluster<Local>) -> (Cluster<Local>, Arc<PeerPort>) {
     let port = Arc::new(PeerPort { handler: cluster[1].handler.clone(), ..PeerPort::default() });
     cluster[1].config.http_handler = Some(port.clone());
-    let cluster = cluster.start_all();
-    cluster.lead(1);
+    let cluster = cluster.start_all().elect(1);
     for (id, ttl) in [(1, 6000), (2, 7000)] {
         propose(&cluster[1], &Operation::LeaseGrant(LeaseGrantRequest { id, ttl }));
     }
@@ -167,7 +170,14 @@ fn the_peer_port_answers_as_etcds_does() {
 
 #[test]
 fn a_follower_forwards_the_renewals_of_a_stream_together() {
-    let (cluster, port) = start();
+    // On a busy machine, a tick may find that the follower is far. A far follower always tries the path for
+    // many renewals, because only a leader with that path calls it far. So these members do not tick.
+    let (cluster, port) = start_with_leases(Cluster::linked_local(|config| {
+        // A lease lives at least 15 ticks.
+        config.tick = Duration::from_secs(300);
+        config.request_timeout = LONG;
+        config.wal.segment_bytes = 1 << 20;
+    }));
     let (_leader, follower) = (serve(&cluster[1], LONG), serve(&cluster[2], LONG));
     assert_eq!(renew(&follower, &[2]).unwrap(), [(2, 7000)]);
     let expected = [(1, 6000), (3, 0), (2, 7000)].repeat(1000);
