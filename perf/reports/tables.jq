@@ -88,7 +88,8 @@ def last_release:
 
 # Compares the loads that the last release has measured by itself. $released holds those reports.
 def released_library:
-    ([$released[] | loads_of_report[] | {(load_key): .}] | reverse | add) as $old
+    # Several reports have the load `send in groups`. Take it from the largest one, `embed`, as for the measured build.
+    ([$released | sort_by(.rows | length)[] | loads_of_report[] | {(load_key): .}] | add) as $old
     | def change($contender; $name):
         [., $old[load_key] | median($contender; $name)] | if .[0] and .[1] > 0 then .[0] / .[1] | figure(2) else "" end;
     def changes($rival; $columns):
