@@ -4,8 +4,8 @@
 #     measure.sh RAFTWIRE LAST_RELEASE [NAME...]
 #
 # RAFTWIRE is the command `raftwire`. LAST_RELEASE is that command or the member of the last release.
-# The reports `last-release/NAME` need its command.
-# Keep both in `target`, because the reports name them. A NAME, such as `failover`, selects one report.
+# For the reports `last-release/NAME`, LAST_RELEASE must be the command.
+# Keep both programs in `target`, because the reports name them. A NAME, such as `failover`, selects one report.
 # `main` selects the loads of `bench --against etcd`. If a report fails, its older file stays, and the others still run.
 set -euo pipefail
 [[ $# -ge 2 && -x $1 && -x $2 ]] || { echo "usage: measure.sh RAFTWIRE LAST_RELEASE [NAME...]" >&2 && exit 2; }
@@ -45,7 +45,7 @@ declare -A options=(
     [distance-random]='client --against etcd --compression --values random --operation put --clients 64 --value-bytes 4096 --repetitions 15 --duration 1s'
 )
 # `codec` and `embed` cannot run another build, so the last release measures these loads by itself.
-# It lacks the options of the other variants of `embed`.
+# That release lacks the options of the other variants of `embed`.
 for name in codec embed embed-4KiB embed-64KiB distance-adapters-2ms distance-adapters-40ms; do
     options[last-release/$name]=${options[$name]% --against etcd}
 done

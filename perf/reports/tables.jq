@@ -5,8 +5,9 @@ include "figures";
 def median($contender; $name):
     metric($contender; $name) | divided(if $name | test("memory") then 1e6 elif $name == "written" then 1e3 else 1 end) | .value;
 
-def ratio($contender; $name):
-    [median("raftwire", $contender; $name)] | if .[0] and .[1] > 0 then .[0] / .[1] | figure(2) else "" end;
+def quotient: if .[0] and .[1] > 0 then .[0] / .[1] | figure(2) else "" end;
+
+def ratio($contender; $name): [median("raftwire", $contender; $name)] | quotient;
 
 def table(heads; cells): select(length > 0) | "", (["operation", "input", heads] | header), (.[] | [.operation, .place, cells] | line);
 
@@ -90,8 +91,7 @@ def last_release:
 def released_library:
     # Several reports have the load `send in groups`. Take it from the largest one, `embed`, as for the measured build.
     ([$released | sort_by(.rows | length)[] | loads_of_report[] | {(load_key): .}] | add) as $old
-    | def change($contender; $name):
-        [., $old[load_key] | median($contender; $name)] | if .[0] and .[1] > 0 then .[0] / .[1] | figure(2) else "" end;
+    | def change($contender; $name): [., $old[load_key] | median($contender; $name)] | quotient;
     def changes($rival; $columns):
         $columns[] as [$name, $title]
         | table("\($title): release", "now", "now / release", "the same for \($rival)";

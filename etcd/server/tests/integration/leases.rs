@@ -7,7 +7,7 @@ use crate::support::{Cluster, Local, Member, http_send, until, wait};
 use bytes::Bytes;
 use prost::Message;
 use raftwire::transport::{HttpHandler, HttpRequest, HttpResponse, ResponseFuture};
-use raftwire_consensus::Role;
+use raftwire_consensus::{NodeConfig, Role};
 use raftwire_etcd::api::{Api, PeerHandler};
 use raftwire_etcd::kv::Operation;
 use raftwire_etcd::messages::*;
@@ -46,9 +46,7 @@ impl HttpHandler for PeerPort {
 ///
 /// Member 1 leads, also if the machine is busy. The result has its peer port.
 fn start() -> (Cluster<Local>, Arc<PeerPort>) {
-    let cluster = Cluster::linked_local(|config| {
-        config.request_timeout = Duration::from_secs(60);
-        config.wal.segment_bytes = 1 << 20;
+    start_with(|config| {
         // Only member 2 starts elections. It cannot win while member 3 follows a leader.
         match config.id.0 {
             2 => config.check_quorum = false,
@@ -56,11 +54,15 @@ fn start() -> (Cluster<Local>, Arc<PeerPort>) {
         }
         // With pre-vote, member 3 would start an election as soon as its link to the leader is cut.
         config.pre_vote = config.id.0 != 3;
-    });
-    start_with_leases(cluster)
+    })
 }
 
-fn start_with_leases(mut cluster: Cluster<Local>) -> (Cluster<Local>, Arc<PeerPort>) {
+fn start_with(configure: impl Fn(&mut NodeConfig)) -> (Cluster<Local>, Arc<PeerPort>) {
+    let mut cluster = Cluster::linked_local(|config| {
+        config.request_timeout = Duration::from_secs(60);
+        config.wal.segment_bytes = 1 << 20;
+        configure(config);
+    });
     let port = Arc::new(PeerPort { handler: cluster[1].handler.clone(), ..PeerPort::default() });
     cluster[1].config.http_handler = Some(port.clone());
     let cluster = cluster.start_all().elect(1);
@@ -170,14 +172,10 @@ fn the_peer_port_answers_as_etcds_does() {
 
 #[test]
 fn a_follower_forwards_the_renewals_of_a_stream_together() {
-    // On a busy machine, a tick may find that the follower is far. A far follower always tries the path for
-    // many renewals, because only a leader with that path calls it far. So these members do not tick.
-    let (cluster, port) = start_with_leases(Cluster::linked_local(|config| {
-        // A lease lives at least 15 ticks.
-        config.tick = Duration::from_secs(300);
-        config.request_timeout = LONG;
-        config.wal.segment_bytes = 1 << 20;
-    }));
+    // On a busy machine, slow heartbeats make a follower look far away. After its next tick, that follower
+    // sends batches even if it has got a 404. So a tick takes longer than this test.
+    // A much longer tick would extend the leases, because each lease lives at least 15 ticks.
+    let (cluster, port) = start_with(|config| config.tick = Duration::from_secs(300));
     let (_leader, follower) = (serve(&cluster[1], LONG), serve(&cluster[2], LONG));
     assert_eq!(renew(&follower, &[2]).unwrap(), [(2, 7000)]);
     let expected = [(1, 6000), (3, 0), (2, 7000)].repeat(1000);
