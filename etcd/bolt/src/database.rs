@@ -143,6 +143,23 @@ impl Database {
         Ok(Some(Self::at(file, meta, options, Depth::Branches)?.snapshot()))
     }
 
+    /// Returns the same as [`read_only`](Self::read_only), for a caller that will read the whole file soon.
+    ///
+    /// Unless buckets may be nested, it brings the file around the branches into the system's cache, in large pieces.
+    /// That takes time, so no other process should write meanwhile.
+    ///
+    /// # Errors
+    ///
+    /// An I/O error, or the damage that was found.
+    #[doc(hidden)]
+    pub fn read_only_ahead(
+        file: Box<dyn File>,
+        options: &Options,
+    ) -> Result<Option<Snapshot>, Error> {
+        let Some(meta) = find_meta(&*file)? else { return Ok(None) };
+        Ok(Some(Self::at(file, meta, options, Depth::BranchesAhead)?.snapshot()))
+    }
+
     /// Reads the database that has this meta page. `depth` applies unless buckets may be nested.
     fn at(
         file: Box<dyn File>,

@@ -78,6 +78,7 @@ mod space;
 mod store;
 mod sums;
 mod tree;
+mod warm;
 mod whole;
 mod write_back;
 

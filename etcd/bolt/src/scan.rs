@@ -11,6 +11,7 @@ use crate::page::{Content, Page, SHARED_LEAF_BYTES_MAX};
 use crate::space::{Run, Space};
 use crate::store::Store;
 use crate::tree::{Root, Tree};
+use crate::warm::Warmer;
 use bytes::Bytes;
 
 /// The result of a scan.
@@ -39,6 +40,8 @@ struct Node {
 pub(crate) enum Depth {
     /// Only branches. The scan then finds only the first page of each leaf.
     Branches,
+    /// As `Branches`. The scan also brings the file around them into the system's cache.
+    BranchesAhead,
     /// Branches, and the headers of leaves.
     Headers,
     /// Branches, and the headers of leaves that may be large. The scan guesses the lengths of the other leaves, so
@@ -47,9 +50,6 @@ pub(crate) enum Depth {
     /// All pages. The scan checks each of them.
     All,
 }
-
-/// The size of a piece that [`Depth::Guesses`] reads.
-const WARM_BYTES: usize = 1 << 20;
 
 /// Finds the pages that a commit uses.
 ///
@@ -65,6 +65,14 @@ pub(crate) fn scan(store: &Store, meta: &Meta, depth: Depth) -> Result<Scan, Err
         scan.free_list = Some((meta.free_list, pages));
     }
 
+    let reads_ahead = matches!(depth, Depth::BranchesAhead | Depth::Guesses);
+    let mut warmer = reads_ahead.then(|| Warmer::new(store, end));
+    let mut warm = |id| {
+        if let Some(warmer) = &mut warmer {
+            warmer.warm(id);
+        }
+    };
+
     // The last node comes first, so a tree is finished before the next one is opened. No page is read
     // for more than one tree, because the pages of finished trees are taken.
     let mut nodes = vec![Node::root(meta.root, true)];
@@ -73,6 +81,7 @@ pub(crate) fn scan(store: &Store, meta: &Meta, depth: Depth) -> Result<Scan, Err
             store.add_old_node(node.id);
         }
         scan.take(node.id, 1)?;
+        warm(node.id);
         let page = store.page(node.id, end)?;
         let level = match node.level {
             Some(level) => level,
@@ -110,8 +119,8 @@ pub(crate) fn scan(store: &Store, meta: &Meta, depth: Depth) -> Result<Scan, Err
 
     match depth {
         Depth::Headers => scan.take_further_pages(store, |_| true)?,
-        Depth::Guesses => scan.guess_lengths(store)?,
-        Depth::Branches | Depth::All => {}
+        Depth::Guesses => scan.guess_lengths(store, warm)?,
+        Depth::Branches | Depth::BranchesAhead | Depth::All => {}
     }
     scan.space.rebuild();
     Ok(scan)
@@ -174,14 +183,10 @@ impl Scan {
     }
 
     /// Assumes that a node fills a short gap after it. Reads the headers of the nodes before long gaps.
-    fn guess_lengths(&mut self, store: &Store) -> Result<(), Error> {
+    fn guess_lengths(&mut self, store: &Store, mut warm: impl FnMut(u64)) -> Result<(), Error> {
         let pages_max = u32::try_from(SHARED_LEAF_BYTES_MAX / store.page_bytes).unwrap_or_default();
-        let (mut piece, mut warm_end) = (vec![0; WARM_BYTES], 0);
         for id in (2..self.end.saturating_sub(1)).filter(|&id| store.is_old_node(id)) {
-            if id >= warm_end {
-                warm_end = id + (WARM_BYTES / store.page_bytes) as u64;
-                store.warm(id, warm_end.min(self.end) - 1, &mut piece)?;
-            }
+            warm(id);
             let ends_gap = |page| page >= self.end || self.space.is_used(page);
             match (1..=pages_max.max(1)).find(|pages| ends_gap(id + u64::from(*pages))) {
                 Some(1) => {}

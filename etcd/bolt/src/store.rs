@@ -241,16 +241,6 @@ impl Store {
         Ok(self.file.read_new_at(count, offset)?.into())
     }
 
-    /// Fills `buffer` from the page `first` on. Does nothing if the page `last` is in the system's cache.
-    pub(crate) fn warm(&self, first: u64, last: u64, buffer: &mut [u8]) -> io::Result<()> {
-        let [offset, last] = [first, last].map(|id| id.saturating_mul(self.page_bytes as u64));
-        match self.file.read_cached_at(&mut buffer[..1], last) {
-            Ok(1) => Ok(()),
-            Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok(()),
-            Ok(_) | Err(_) => self.file.read_at(buffer, offset).map(drop),
-        }
-    }
-
     fn slot(&self, id: u64) -> MutexGuard<'_, Option<Page>> {
         #[allow(clippy::cast_possible_truncation, reason = "the remainder is an index")]
         let slot = (id % self.slots.len() as u64) as usize;

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
 mod checksums;
+mod cold;
 mod costs;
 mod crashes;
 mod defragment;

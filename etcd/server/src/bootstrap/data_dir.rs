@@ -121,7 +121,7 @@ impl DataDir {
         let has_log = wal::exists(&*self.disk, &self.wal)
             .map_err(|error| self.check_log_folder().err().unwrap_or_else(|| error.into()))?;
         // After damage to the database, the log still says how many members there are.
-        let (database, damage) = match check_file(&*self.disk, &self.database) {
+        let (database, damage) = match check_file(self, &self.database) {
             Err(error) if error.kind() == ErrorKind::InvalidData && has_log => (None, Some(error)),
             checked => (checked.map_err(NodeError::OpenState)?, None),
         };
@@ -149,7 +149,7 @@ impl DataDir {
         let newest = log.snapshots.last().map_or(0, |record| record.index);
         if index < newest {
             // The member may have stopped before it had installed the database that a leader sent.
-            let received = check_file(&*self.disk, &snap::state_path(&self.snap, newest));
+            let received = check_file(self, &snap::state_path(&self.snap, newest));
             // The log cannot replace the database, because a restored backup is not in it.
             received.map_err(NodeError::OpenState)?.ok_or_else(|| {
                 lost(format!(
@@ -314,11 +314,13 @@ fn lost_log(text: String) -> NodeError {
 }
 
 /// Checks the database in a file. Returns `None` if there is none yet.
-pub(super) fn check_file(disk: &dyn Disk, path: &Path) -> io::Result<Option<Checked>> {
-    if disk.open_to_read(path).is_err_and(|error| error.kind() == ErrorKind::NotFound) {
+pub(super) fn check_file(dir: &DataDir, path: &Path) -> io::Result<Option<Checked>> {
+    if dir.disk.open_to_read(path).is_err_and(|error| error.kind() == ErrorKind::NotFound) {
         return Ok(None);
     }
-    let Some(rows) = check_database(disk, path)? else { return Ok(None) };
+    // A running member would reuse pages during a long read, which would look like damage.
+    let reads_ahead = !dir.is_held;
+    let Some(rows) = check_database(&*dir.disk, path, reads_ahead)? else { return Ok(None) };
     let read = || -> Result<_, raftwire_bolt::Error> {
         let index = value(&rows, "meta", b"consistent_index")?;
         let index = index.and_then(|index| index[..].try_into().ok()).map_or(0, u64::from_be_bytes);
@@ -335,3 +337,6 @@ pub(super) fn check_file(disk: &dyn Disk, path: &Path) -> io::Result<Option<Chec
     let (index, members, version) = read().map_err(|error| io_error(path, &error.into()))?;
     Ok(Some(Checked { index, members, version, is_from_etcd: !rows.is_sealed() }))
 }
+
+#[cfg(test)]
+mod tests;

@@ -77,7 +77,7 @@ pub(super) async fn check_log(
         return Ok(());
     }
     // The start reports a database that cannot be read.
-    let database = check_database(&*disk, &config.data_dir().join("member/snap/db"));
+    let database = check_database(&*disk, &config.data_dir().join("member/snap/db"), false);
     let database = database.ok().flatten();
     let stored = |bucket: &str, id: MemberId| {
         value(database.as_ref()?, bucket, id.to_string().as_bytes()).ok().flatten()

@@ -55,7 +55,7 @@ fn has_whole_log(dir: &DataDir) -> bool {
 
 fn verify_database(dir: &DataDir) -> io::Result<Remains> {
     // A failed start may have created an empty database.
-    if check_file(&*dir.disk, &dir.database)?.is_none_or(|database| database.index == 0) {
+    if check_file(dir, &dir.database)?.is_none_or(|database| database.index == 0) {
         return Ok(Remains::Unknown);
     }
     let file = Unchanged(dir.disk.open_database(&dir.database)?);

@@ -16,8 +16,15 @@ pub(super) fn open(disk: &dyn Disk, path: &Path, options: Options) -> io::Result
 }
 
 /// Checks a file like [`open`], and changes no byte. Returns `None` if it has no database yet.
-pub(crate) fn check_database(disk: &dyn Disk, path: &Path) -> io::Result<Option<Snapshot>> {
-    let rows = Database::read_only(disk.open_database(path)?, &database_options());
+///
+/// Set `reads_ahead` if the whole file is read next.
+pub(crate) fn check_database(
+    disk: &dyn Disk,
+    path: &Path,
+    reads_ahead: bool,
+) -> io::Result<Option<Snapshot>> {
+    let read = if reads_ahead { Database::read_only_ahead } else { Database::read_only };
+    let rows = read(disk.open_database(path)?, &database_options());
     let rows = rows.map_err(|error| io_error(path, &error.into()))?;
     rows.iter().try_for_each(|rows| check(rows, path))?;
     Ok(rows)
