@@ -60,7 +60,7 @@ pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
 
 /// Renews a lease that was granted for `ttl`. Returns the seconds that the answer promises.
 ///
-/// A leader of etcd asks no quorum: it renews for as long as it believes that it leads. So if the member that stands in
+/// A leader of etcd asks no quorum: it renews its leases for as long as it believes that it leads. So if the member that stands in
 /// for etcd waits for its quorum, this function gives the answer of etcd.
 pub(crate) async fn renew(client: &mut Client, id: i64, ttl: Duration) -> Result<i64, Status> {
     let (cluster, host) = (client.cluster, client.connect().await?.host);
@@ -72,7 +72,9 @@ pub(crate) async fn renew(client: &mut Client, id: i64, ttl: Duration) -> Result
         let status: StatusResponse =
             Client::at(cluster, host).call("Maintenance/Status", &()).await.ok()?;
         let leads = status.header?.member_id == status.leader;
-        (leads && cluster.ledger().leases.is_promised(id)).then_some(ttl.as_secs().cast_signed())
+        let leases = &cluster.ledger().leases;
+        let has_lease = leases.is_promised(id) && leases.is_known_in(id, status.raft_term);
+        (leads && has_lease).then_some(ttl.as_secs().cast_signed())
     };
     let answer = tokio::select! {
         biased;
@@ -105,7 +107,7 @@ pub(crate) async fn try_out(client: &mut Client) -> Option<()> {
 }
 
 /// Returns the id and the time to live of a new lease.
-pub(super) async fn grant(client: &mut Client) -> Result<(i64, Duration), Status> {
+pub(crate) async fn grant(client: &mut Client) -> Result<(i64, Duration), Status> {
     let request = LeaseGrantRequest {
         id: if one_in(2) { 0 } else { client.cluster.unique() },
         ttl: one_of(&[1, 2, 3, 5]),
@@ -118,7 +120,8 @@ pub(super) async fn grant(client: &mut Client) -> Result<(i64, Duration), Status
         !granted.as_ref().is_err_and(is_twice),
         "the grant of a new lease gets {granted:?}"
     );
-    let LeaseGrantResponse { id, ttl, .. } = granted?;
+    let LeaseGrantResponse { header, id, ttl, .. } = granted?;
+    client.cluster.ledger().leases.granted_in(id, header.unwrap().raft_term);
     client.cluster.ledger().leases.promise(id, asked, ttl);
     Ok((id, Duration::from_secs(ttl.unsigned_abs())))
 }

@@ -11,6 +11,8 @@ pub(crate) struct Leases(BTreeMap<i64, Lease>);
 
 #[derive(Debug, Default)]
 struct Lease {
+    /// The term in the answer to its grant, or 0 if that was not recorded.
+    granted_term: u64,
     promised_end: Duration,
     /// When a client first saw that it had ended.
     seen_end: Option<Duration>,
@@ -41,6 +43,15 @@ impl Leases {
     /// Returns whether a grant or a renewal has promised that the lease lives now.
     pub(crate) fn is_promised(&self, id: i64) -> bool {
         self.0.get(&id).is_some_and(|lease| lease.promised_end > now())
+    }
+
+    pub(crate) fn granted_in(&mut self, id: i64, term: u64) {
+        self.0.entry(id).or_default().granted_term = term;
+    }
+
+    /// Returns whether the leader of `term` has the lease. It lacks the grants of later leaders.
+    pub(crate) fn is_known_in(&self, id: i64, term: u64) -> bool {
+        self.0.get(&id).is_some_and(|lease| lease.granted_term <= term)
     }
 
     pub(crate) fn begin_revoking(&mut self, id: i64) {

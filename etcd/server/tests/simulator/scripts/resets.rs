@@ -3,7 +3,7 @@
 use super::calls::{exists, grant, put, status};
 use super::failover::{SEEDS, under_load};
 use super::{assert_of_runs, roles, run_on_three, run_seeds};
-use crate::clients::leases::renew;
+use crate::clients::leases::{self, renew};
 use crate::cluster::events::ELECTED;
 use crate::cluster::{Client, Cluster, Host, until, within};
 use crate::machine::counts::Counted;
@@ -90,6 +90,28 @@ fn a_lease_lives_as_long_as_a_leader_of_etcd_has_promised() {
     });
     let has_renewed = runs.iter().all(|it| it.contains_key(Seen::RenewalWithoutQuorum.name()));
     assert_of_runs(has_renewed, "a run has renewed no lease without a quorum");
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn the_stand_in_for_etcd_renews_no_lease_of_the_next_leader() {
+    run_seeds(2, |_| {
+        // Without the check of its quorum, the old leader does not step down.
+        let plan = Plan { etcd_host: Some(1), checks_quorum: false, ..Plan::quiet(3) };
+        with_cluster(plan, async |cluster| {
+            if roles(cluster).0.number != 1 {
+                move_leader(cluster, 1).await.unwrap();
+            }
+            sleep(ms(1000)).await;
+            let renew_new_lease = async {
+                until(ms(10_000), "for a new leader", async || roles(cluster).0.number != 1).await;
+                let new = &mut Client::at(cluster, roles(cluster).0.number);
+                let (id, ttl) = leases::grant(new).await.unwrap();
+                renew(&mut Client::at(cluster, 1), id, ttl).await.unwrap_err();
+            };
+            reject(1, &[2, 3], Box::pin(renew_new_lease)).await;
+        });
+    });
 }
 
 #[test]
