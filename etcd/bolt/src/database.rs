@@ -145,7 +145,7 @@ impl Database {
 
     /// Returns the same as [`read_only`](Self::read_only), for a caller that will read the whole file soon.
     ///
-    /// Unless buckets may be nested, it brings the file around the branches into the system's cache, in large pieces.
+    /// If [`Options::is_nested`] is false, this function loads the regions with branch pages into the system's cache.
     /// That takes time, so no other process should write meanwhile.
     ///
     /// # Errors

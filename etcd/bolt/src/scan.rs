@@ -40,7 +40,7 @@ struct Node {
 pub(crate) enum Depth {
     /// Only branches. The scan then finds only the first page of each leaf.
     Branches,
-    /// As `Branches`. The scan also brings the file around them into the system's cache.
+    /// Only branches. The scan also loads each region of the file that contains a branch into the system's cache.
     BranchesAhead,
     /// Branches, and the headers of leaves.
     Headers,

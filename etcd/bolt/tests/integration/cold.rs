@@ -1,4 +1,4 @@
-//! How many requests reach the disk if the system's cache lacks the file.
+//! Tests how many disk requests it takes to read a database that is not in the system's cache.
 
 use raftwire_bolt::{Batch, Database, Error, File, Options};
 use std::collections::BTreeSet;
@@ -16,7 +16,7 @@ struct Disk {
     bad_page: Option<u64>,
 }
 
-/// A file behind a cache that begins empty, and keeps all pages that are read.
+/// A file with a simulated page cache. The cache starts empty, and keeps each page that is read.
 #[derive(Clone, Debug)]
 struct Cold(Arc<fs::File>, Arc<Mutex<Disk>>);
 
@@ -37,7 +37,7 @@ impl File for Cold {
         Ok(count)
     }
 
-    /// As on Linux, a miss starts a request.
+    /// As on Linux, a cache miss sends a request to the disk.
     fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let is_cached = self.1.lock().unwrap().cached.contains(&(offset / PAGE_BYTES));
         let read = self.read_at(buffer, offset);
@@ -58,7 +58,7 @@ impl File for Cold {
 }
 
 impl Cold {
-    /// Writes about 80 MiB, and deletes all keys but the first `kept`.
+    /// Creates a database of about 80 MiB. Then deletes keys until only the first `kept` keys remain.
     fn new(kept: u32) -> Self {
         let file = Self(Arc::new(tempfile::tempfile().unwrap()), Arc::default());
         let database = Database::with_file(Box::new(file.clone()), &options()).unwrap();

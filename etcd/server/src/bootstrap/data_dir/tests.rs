@@ -1,15 +1,15 @@
-//! How much of a cold database the check reads.
+//! Tests how many bytes `check_file` reads from a database that is not in the system's cache.
 
 use super::*;
 use raftwire_bolt::{Batch, Database, File as DatabaseFile};
 use raftwire_storage::disk::{DiskError, File, OsDisk};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// A disk or a database without a cache. It counts the bytes that are read from databases.
+/// Wraps a disk or a database file. Reports each page as not cached, and counts the bytes read from the database.
 #[derive(Debug)]
 struct Cold<T>(T, Arc<AtomicUsize>);
 
-/// Passes methods on to the real disk or file.
+/// Defines methods that call the same method of the wrapped disk or file.
 macro_rules! forward {
     ($error:ty; $($name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {
         $(fn $name(&self, $($argument: $type),*) -> Result<$result, $error> {

@@ -11,7 +11,7 @@ pub(crate) struct Leases(BTreeMap<i64, Lease>);
 
 #[derive(Debug, Default)]
 struct Lease {
-    /// The term in the answer to its grant, or 0 if that was not recorded.
+    /// The raft term in the `LeaseGrant` response, or 0 if the test did not record it.
     granted_term: u64,
     promised_end: Duration,
     /// When a client first saw that it had ended.
@@ -49,7 +49,7 @@ impl Leases {
         self.0.entry(id).or_default().granted_term = term;
     }
 
-    /// Returns whether the leader of `term` has the lease. It lacks the grants of later leaders.
+    /// Returns whether the leader of `term` knows the lease. A leader does not know leases from later terms.
     pub(crate) fn is_known_in(&self, id: i64, term: u64) -> bool {
         self.0.get(&id).is_some_and(|lease| lease.granted_term <= term)
     }

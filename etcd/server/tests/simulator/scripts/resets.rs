@@ -96,7 +96,7 @@ fn a_lease_lives_as_long_as_a_leader_of_etcd_has_promised() {
 #[ignore = "it is slow without optimisation"]
 fn the_stand_in_for_etcd_renews_no_lease_of_the_next_leader() {
     run_seeds(2, |_| {
-        // Without the check of its quorum, the old leader does not step down.
+        // Turn off `checks_quorum`, so that the old leader still acts as leader after it is cut off.
         let plan = Plan { etcd_host: Some(1), checks_quorum: false, ..Plan::quiet(3) };
         with_cluster(plan, async |cluster| {
             if roles(cluster).0.number != 1 {
