@@ -11,7 +11,7 @@ mkdir -p "$scratch"
 . .ci/tools.sh
 
 # Programs and data of this commit must keep working. It has all that the earlier releases had.
-released=6995ef01
+released=c4b7061d
 
 say() { printf -- '--- %s\n' "$*"; }
 
