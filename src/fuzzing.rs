@@ -79,7 +79,7 @@ pub const TARGETS: &[(&str, Body)] = &[
     #[cfg(feature = "compression")]
     ("packs", packs::packs),
     #[cfg(feature = "secret")]
-    ("secret_proof", crate::transport::secret::fuzzing::secret_proof),
+    ("secret_proof", crate::transport::protocol::secret::fuzzing::secret_proof),
     #[cfg(feature = "tls-no-provider")]
     ("certificates", crate::tls::fuzzing::certificates),
 ];

@@ -14,7 +14,7 @@ use super::env::Env;
 use super::input::Input;
 use crate::buf::WriteQueue;
 use crate::transport::PackError;
-use crate::transport::compression::{
+use crate::transport::protocol::compression::{
     PLAIN_BYTES_MAX, PREFIX_BYTES, Packer, PartPacker, STATE_BYTES, Unpacker, stored_prefix,
     unpack_part,
 };

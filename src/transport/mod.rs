@@ -106,116 +106,80 @@
 //! # }
 //! ```
 
-#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
-mod accept;
-mod alarm;
+// Each folder uses only those above it, and `layers.rs` checks that.
+//
+// | folder | job |
+// |---|---|
+// | `report` | errors, events, statistics and the log |
+// | `protocol` | URLs, headers, requests and responses, the secret and compression, without sockets |
+// | `net` | sockets, timers, proxies, and HTTP on one connection |
+// | `settings` | the settings, and their checks |
+// | `handler` | what the embedder implements, and the bodies of snapshots |
+// | `send` | the queues of encoded messages, and their writer |
+// | `calls` | the frames and the open calls of one connection |
+// | `peer` | what this member knows about the others, and the way of each message |
+// | `connections` | the tasks that dial, accept, read and write |
+// | `api` | the `Transport`, which starts and stops those tasks |
+
 mod api;
-mod burst;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub(crate) mod calls;
-mod cleartext;
-#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
-mod client;
-#[cfg(feature = "compression")]
-#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
-pub(crate) mod compression;
-mod config;
-mod connection_slots;
-mod context;
-mod deferral;
-mod driver;
-mod drops;
-mod error;
-mod event;
-mod explain;
-mod failures;
-mod first;
-mod group_router;
-mod histogram;
-mod http_handler;
-#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
-mod identity;
-#[cfg(feature = "serde")]
-mod json_stats;
-#[cfg(feature = "tracing")]
-mod log;
-mod message_class;
-mod message_handler;
-#[cfg(feature = "prometheus")]
-mod metrics;
-mod old_peers;
-mod pack_error;
+mod connections;
+mod handler;
+#[cfg(test)]
+mod layers;
+mod net;
 mod peer;
-mod peer_status;
-mod peers;
-#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
-mod probe;
-mod progress;
-#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
-mod proxy;
-#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
-mod receive;
-#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
-mod remotes;
-#[cfg(feature = "secret")]
-#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
-pub(crate) mod secret;
+pub(crate) mod protocol;
+mod report;
 mod send;
-#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
-mod shared;
-mod snapshot_body;
-mod snapshot_counters;
-#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
-mod snapshot_part;
-mod socket;
-mod stats;
-mod stream_codec;
-mod tasks;
-#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
-mod url;
-#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
-mod version;
+mod settings;
 
 #[doc(inline)]
 pub use crate::axum_server_acceptor;
-pub use accept::{HttpResponse, Listener, SnapshotReader};
+pub use api::Transport;
+pub use api::burst::Burst;
+pub use api::by_address::call_address;
+pub use api::driver::Driver;
+#[cfg(feature = "prometheus")]
+pub use api::metrics::Metrics;
+pub use api::shared::{Acceptor, SharedListener};
+pub use calls::{Call, CallError, CallErrorKind};
+pub use connections::accept::Listener;
+pub use connections::snapshot::SentSnapshot;
+pub use handler::group_router::GroupRouter;
+pub use handler::message_handler::{MessageHandler, TransportMessage};
+pub use handler::snapshot_body::SnapshotBody;
+pub use handler::snapshot_reader::SnapshotReader;
 #[doc(hidden)]
-pub use alarm::Alarm;
-pub use api::{Transport, TransportMessage};
-pub use burst::Burst;
-pub use calls::{Call, CallError, CallErrorKind, call_address};
-pub use cleartext::Cleartext;
+pub use net::alarm::Alarm;
+pub use net::proxy::Proxies;
+#[doc(hidden)]
+pub use net::proxy::{Dialer, Purpose, Via};
+pub use net::socket::{BoxSocket, Dial, DialFuture, Socket, SocketOptions, TcpDial};
 #[cfg(feature = "compression")]
 #[doc(hidden)]
-pub use compression::Unpacker;
-pub use config::{Polling, QueueLimits, Redial, SnapshotLimits, Timeouts, TransportConfig};
-#[doc(hidden)]
-pub use deferral::{Commits, Deferral};
-pub use driver::Driver;
-pub use error::{ConnectionError, SendError, TransportError};
-pub use event::{Direction, Event, StreamKind};
-pub use group_router::GroupRouter;
-pub use http_handler::{HttpHandler, HttpRequest, ResponseFuture};
+pub use protocol::compression::Unpacker;
+pub use protocol::response::HttpResponse;
+#[cfg(feature = "secret")]
+pub use protocol::secret::Secret;
+pub use protocol::url::{PeerUrl, UrlError};
+pub use protocol::version::{Version, VersionError};
+pub use report::error::{ConnectionError, SendError, TransportError};
+pub use report::event::{Direction, Event, StreamKind};
 #[cfg(feature = "serde")]
-pub use json_stats::{
+pub use report::json_stats::{
     FollowerStats, LatencyStats, LeaderInfo, LeaderStats, MemberState, SelfStats, SendCounts,
 };
-pub use message_class::MessageClass;
-pub use message_handler::MessageHandler;
-#[cfg(feature = "prometheus")]
-pub use metrics::Metrics;
-pub use pack_error::PackError;
-pub use probe::ProbeStats;
-pub use proxy::Proxies;
+pub use report::measurements::ProbeStats;
+pub use report::message_class::MessageClass;
+pub use report::pack_error::PackError;
+pub use report::snapshot_counters::SnapshotStats;
+pub use report::stats::{PeerStats, PipelineStats, QueueLevel, StreamStats};
 #[doc(hidden)]
-pub use proxy::{Dialer, Purpose, Via};
-#[cfg(feature = "secret")]
-pub use secret::Secret;
-pub use send::SentSnapshot;
-pub use shared::{Acceptor, SharedListener};
-pub use snapshot_body::SnapshotBody;
-pub use snapshot_counters::SnapshotStats;
-pub use socket::{BoxSocket, Dial, DialFuture, Socket, SocketOptions, TcpDial};
-pub use stats::{PeerStats, PipelineStats, QueueLevel, StreamStats};
-pub use url::{PeerUrl, UrlError};
-pub use version::{Version, VersionError};
+pub use send::deferral::{Commits, Deferral};
+pub use settings::cleartext::Cleartext;
+pub use settings::config::{
+    Polling, QueueLimits, Redial, SnapshotLimits, Timeouts, TransportConfig,
+};
+pub use settings::http_handler::{HttpHandler, HttpRequest, ResponseFuture};

@@ -1,6 +1,6 @@
 //! Decodes the stream of groups: reads the prefix of a frame, and passes the rest to another decoder.
 //!
-//! `mod.rs` draws the frames. `transport/group_router.rs` passes the messages to their groups.
+//! `mod.rs` draws the frames. `transport/handler/group_router.rs` passes the messages to their groups.
 
 use super::{APP_ENTRIES, LINK_HEARTBEAT, MESSAGE, inner_config};
 use crate::buf::{Need, PayloadSlicer, Reader, ReceiveBuffer};

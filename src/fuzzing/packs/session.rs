@@ -4,7 +4,7 @@
 
 use crate::fuzzing::Choices;
 use crate::transport::PackError;
-use crate::transport::compression::{PLAIN_BYTES_MAX, stored_prefix};
+use crate::transport::protocol::compression::{PLAIN_BYTES_MAX, stored_prefix};
 
 /// The header of a zstd frame with a window of 256 KiB.
 const FRAME_HEADER: &[u8] = b"\x28\xb5\x2f\xfd\0\x40";

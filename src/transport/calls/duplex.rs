@@ -4,8 +4,8 @@
 
 use super::frame::HEARTBEAT;
 use super::inbox::NoFrame;
-use crate::transport::progress::ProgressTimeout;
-use crate::transport::socket::limit_unsent;
+use crate::transport::net::progress::ProgressTimeout;
+use crate::transport::net::socket::limit_unsent;
 use crate::transport::{BoxSocket, ConnectionError, TransportConfig};
 use bytes::{Buf, BytesMut};
 use std::io;
@@ -19,7 +19,7 @@ const READ_BYTES: usize = 64 << 10;
 /// How many reads, and how many writes, the task makes before it yields to the streams on its thread.
 const SYSTEM_CALLS_PER_POLL: usize = 4;
 
-pub(super) struct Duplex {
+pub(crate) struct Duplex {
     socket: BoxSocket,
     received: BytesMut,
     batch: Vec<u8>,
@@ -33,7 +33,7 @@ pub(super) struct Duplex {
 
 impl Duplex {
     /// `received` has the bytes that were read together with the HTTP head.
-    pub(super) fn new(socket: BoxSocket, received: BytesMut, config: &TransportConfig) -> Self {
+    pub(crate) fn new(socket: BoxSocket, received: BytesMut, config: &TransportConfig) -> Self {
         // Otherwise a small call would wait behind megabytes in the socket.
         config.socket.unsent_bytes.inspect(|bytes| limit_unsent(&socket, *bytes));
         let period = config.timeouts.heartbeat;
@@ -52,7 +52,7 @@ impl Duplex {
     }
 
     /// Reads what has arrived, and lets `decode` take one frame after the other.
-    pub(super) fn read(
+    pub(crate) fn read(
         &mut self,
         cx: &mut Context<'_>,
         mut decode: impl FnMut(&mut &[u8]) -> Result<(), NoFrame>,
@@ -86,7 +86,7 @@ impl Duplex {
     }
 
     /// Writes the batches that `encode` makes, until it makes none or the socket is full.
-    pub(super) fn write(
+    pub(crate) fn write(
         &mut self,
         cx: &mut Context<'_>,
         encode: impl FnMut(&mut Vec<u8>),

@@ -1,6 +1,6 @@
 //! Why a call has no answer.
 //!
-//! The errors of the connection itself are in `transport/error.rs`.
+//! The errors of the connection itself are in `report/error.rs`.
 
 use super::frame::NAME_BYTES_MAX;
 use crate::MemberId;
@@ -19,7 +19,7 @@ pub struct CallError {
     pub kind: CallErrorKind,
     /// If this is false, the request has not reached the handler and never will. So it is safe to repeat the call.
     pub may_have_run: bool,
-    pub(super) name: Box<str>,
+    pub(crate) name: Box<str>,
 }
 
 /// What went wrong in a call.

@@ -18,7 +18,7 @@ use std::task::Poll;
 /// How much of a handler's error the caller gets. It need not fit the limit for answers.
 ///
 /// This is enough for an error with its causes, and keeps a peer from filling the caller's log.
-pub(super) const ERROR_BYTES_MAX: usize = 4 << 10;
+pub(crate) const ERROR_BYTES_MAX: usize = 4 << 10;
 
 /// A call that has arrived. See [`Transport::answer_calls`](crate::transport::Transport::answer_calls).
 #[derive(Clone, Debug)]
@@ -33,7 +33,7 @@ pub struct Call {
 }
 
 type Answering = Pin<Box<dyn Future<Output = Result<Bytes, Box<dyn Error + Send + Sync>>> + Send>>;
-pub(super) type Handler = Arc<dyn Fn(Call) -> Answering + Send + Sync>;
+pub(crate) type Handler = Arc<dyn Fn(Call) -> Answering + Send + Sync>;
 
 /// The handlers of a transport. `None` once it has stopped.
 pub(crate) struct Handlers(RwLock<Option<BTreeMap<Box<str>, Handler>>>);
@@ -45,14 +45,14 @@ impl Default for Handlers {
 }
 
 impl Handlers {
-    pub(super) fn set(&self, name: &str, handler: &Handler) {
+    pub(crate) fn set(&self, name: &str, handler: &Handler) {
         let mut handlers = self.0.write().unwrap_or_else(PoisonError::into_inner);
         let replaced = handlers.as_mut().and_then(|all| all.insert(name.into(), handler.clone()));
         // Dropping a handler runs the embedder's code, which may use the transport.
         drop((handlers, replaced));
     }
 
-    pub(super) fn find(&self, name: &str) -> Option<Handler> {
+    pub(crate) fn find(&self, name: &str) -> Option<Handler> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).as_ref()?.get(name).cloned()
     }
 
@@ -69,7 +69,7 @@ impl Handlers {
 }
 
 /// Runs a handler. Returns the status and the body of the answer.
-pub(super) async fn answer(handler: Handler, call: Call, bytes_max: usize) -> (Status, Bytes) {
+pub(crate) async fn answer(handler: Handler, call: Call, bytes_max: usize) -> (Status, Bytes) {
     let mut answering = pin!(async { handler(call).await.map_err(|error| error.to_string()) });
     let result = poll_fn(|cx| {
         catch_unwind(AssertUnwindSafe(|| answering.as_mut().poll(cx)))
@@ -87,7 +87,7 @@ pub(super) async fn answer(handler: Handler, call: Call, bytes_max: usize) -> (S
 }
 
 /// Returns what an answer means to the caller.
-pub(super) fn outcome(
+pub(crate) fn outcome(
     status: Status,
     body: Bytes,
     bytes_max: usize,

@@ -17,7 +17,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::Instant;
 
 #[derive(Debug)]
-pub(super) struct Link {
+pub(crate) struct Link {
     /// The limit of both members, and the callee's room. Set once the connection is open.
     opened: OnceLock<(usize, Windows)>,
     /// Has no permits. It is closed once the connection has opened or failed.
@@ -46,7 +46,7 @@ struct Open {
 }
 
 impl Link {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let (opened, ended) = (OnceLock::new(), OnceLock::new());
         Self { opened, dialing: Semaphore::new(0), ended, state: Mutex::default() }
     }
@@ -56,7 +56,7 @@ impl Link {
     }
 
     /// Makes a call. `may_have_run` is set when this future ends or is dropped.
-    pub(super) async fn call(
+    pub(crate) async fn call(
         &self,
         head: Head,
         request: Bytes,
@@ -96,13 +96,13 @@ impl Link {
     }
 
     /// Lets the calls begin.
-    pub(super) fn open(&self, bytes_max: usize) {
+    pub(crate) fn open(&self, bytes_max: usize) {
         self.opened.get_or_init(|| (bytes_max, Windows::new(bytes_max)));
         self.dialing.close();
     }
 
     /// Encodes the next batch. If there is none, the next call wakes `writer`.
-    pub(super) fn encode(&self, out: &mut Vec<u8>, writer: &Waker) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>, writer: &Waker) {
         let state = &mut *self.state();
         let calls = &mut state.calls;
         state.outbox.encode(out, |id| _ = calls.entry(id).and_modify(|call| call.is_sent = true));
@@ -112,7 +112,7 @@ impl Link {
     }
 
     /// Ends the call that a frame of the callee answers.
-    pub(super) fn receive(&self, received: Received<()>) -> Result<(), NoFrame> {
+    pub(crate) fn receive(&self, received: Received<()>) -> Result<(), NoFrame> {
         let (id, answer) = match received {
             Received::Nothing => return Ok(()),
             Received::Whole { id, head: Head::Answer(status), body: Some((body, ())) } => {
@@ -136,7 +136,7 @@ impl Link {
     }
 
     /// Fails all calls. Only the first reason counts.
-    pub(super) fn end(&self, why: CallErrorKind) {
+    pub(crate) fn end(&self, why: CallErrorKind) {
         self.ended.get_or_init(|| (why, Instant::now()));
         self.dialing.close();
         self.opened.get().inspect(|(_, windows)| windows.close());
@@ -145,12 +145,12 @@ impl Link {
         drop(calls);
     }
 
-    pub(super) fn has_ended(&self) -> bool {
+    pub(crate) fn has_ended(&self) -> bool {
         self.ended.get().is_some()
     }
 
     /// Returns when the attempt to connect failed, if it did.
-    pub(super) fn refused_at(&self) -> Option<Instant> {
+    pub(crate) fn refused_at(&self) -> Option<Instant> {
         match self.ended.get().filter(|_| self.opened.get().is_none())? {
             (CallErrorKind::Connection(error), _) if matches!(**error, Moved | Cut) => None,
             (_, at) => Some(*at),
@@ -158,7 +158,7 @@ impl Link {
     }
 }
 
-pub(super) fn check_length(request: &Bytes, bytes_max: usize) -> Result<(), CallErrorKind> {
+pub(crate) fn check_length(request: &Bytes, bytes_max: usize) -> Result<(), CallErrorKind> {
     let (bytes, bytes_max) = (request.len() as u64, bytes_max as u64);
     match bytes <= bytes_max {
         true => Ok(()),

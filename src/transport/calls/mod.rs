@@ -11,22 +11,17 @@
 //!
 //! Raft's messages never take this connection. They are in `send` and `receive`.
 
-mod by_address;
-mod callee;
-mod caller;
-mod duplex;
+pub(crate) mod duplex;
 mod error;
 pub(crate) mod frame;
-mod handlers;
+pub(crate) mod handlers;
 pub(crate) mod inbox;
-mod link;
+pub(crate) mod link;
 #[allow(clippy::indexing_slicing, reason = "it writes bytes of this member")]
 pub(crate) mod outbox;
 #[allow(clippy::indexing_slicing, reason = "the array has a place for each lane")]
-mod room;
+pub(crate) mod room;
 
-pub use by_address::call_address;
-pub(crate) use callee::serve_calls;
 pub use error::{CallError, CallErrorKind};
 pub use handlers::Call;
 pub(crate) use handlers::Handlers;
@@ -44,11 +39,11 @@ const PROTECTED_MAX: usize = 2;
 #[derive(Debug)]
 pub(crate) struct PeerCalls {
     /// The last connection that this member has dialed for calls.
-    link: Mutex<Option<Arc<Link>>>,
+    pub(crate) link: Mutex<Option<Arc<Link>>>,
     /// How many calls the peer has answered.
     pub(crate) answered: AtomicU64,
     /// The memory for calls from the peer.
-    room: Room,
+    pub(crate) room: Room,
     pub(crate) protected: Semaphore,
 }
 

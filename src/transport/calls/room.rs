@@ -17,31 +17,31 @@ const UNIT_BYTES: usize = 1 << 10;
 const BACKLOG_BYTES_MAX: usize = 64 << 20;
 
 /// An upper bound for the number of calls that fit into all windows.
-pub(super) const CALLS_MAX: usize = 32 << 10;
+pub(crate) const CALLS_MAX: usize = 32 << 10;
 
 /// The memory for unanswered requests. Each lane has its own window, so large requests do not block small ones.
 ///
 /// The caller and the callee count the room in the same way. The caller waits for room, so the callee never has to stop reading.
 #[derive(Debug)]
-pub(super) struct Windows([Arc<Semaphore>; LANES]);
+pub(crate) struct Windows([Arc<Semaphore>; LANES]);
 
 impl Windows {
-    pub(super) fn new(bytes_max: usize) -> Self {
+    pub(crate) fn new(bytes_max: usize) -> Self {
         let windows =
             [(16 << 20) / UNIT_BYTES, (32 << 20) / UNIT_BYTES, 4 * units(bytes_max) as usize];
         Self(windows.map(|units| Arc::new(Semaphore::new(units))))
     }
 
     /// Waits for room, in the order of arrival. Returns `None` once the windows are closed.
-    pub(super) async fn take(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+    pub(crate) async fn take(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         self.0[lane_of(bytes)].clone().acquire_many_owned(units(bytes)).await.ok()
     }
 
-    pub(super) fn try_take(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+    pub(crate) fn try_take(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         self.0[lane_of(bytes)].clone().try_acquire_many_owned(units(bytes)).ok()
     }
 
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         self.0.iter().for_each(|window| window.close());
     }
 }
@@ -53,7 +53,7 @@ fn units(bytes: usize) -> u32 {
 /// The memory for the calls of one peer, or of all callers that are not peers.
 #[derive(Debug)]
 pub(crate) struct Room {
-    pub(super) windows: Windows,
+    pub(crate) windows: Windows,
     /// Only the names of handlers are here, so a caller cannot add any.
     backlogs: Mutex<HashMap<Box<str>, Arc<Backlog>>>,
 }
@@ -63,7 +63,7 @@ impl Room {
         Self { windows: Windows::new(bytes_max), backlogs: Mutex::default() }
     }
 
-    pub(super) fn backlog(&self, name: Box<str>) -> Arc<Backlog> {
+    pub(crate) fn backlog(&self, name: Box<str>) -> Arc<Backlog> {
         let mut backlogs = self.backlogs.lock().unwrap_or_else(PoisonError::into_inner);
         backlogs.entry(name).or_default().clone()
     }
@@ -73,26 +73,26 @@ impl Room {
 ///
 /// No window can limit them, because the length of an answer is unknown until the handler has made it.
 #[derive(Debug, Default)]
-pub(super) struct Backlog {
+pub(crate) struct Backlog {
     bytes: AtomicUsize,
     /// Notified when the backlog is no longer full.
-    pub(super) drained: Notify,
+    pub(crate) drained: Notify,
 }
 
 impl Backlog {
-    pub(super) fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.bytes.load(Ordering::SeqCst) >= BACKLOG_BYTES_MAX
     }
 
     /// Counts an answer until the result is dropped.
-    pub(super) fn add(self: Arc<Self>, bytes: usize) -> Unwritten {
+    pub(crate) fn add(self: Arc<Self>, bytes: usize) -> Unwritten {
         self.bytes.fetch_add(bytes, Ordering::SeqCst);
         Unwritten { backlog: self, bytes }
     }
 }
 
 #[derive(Debug)]
-pub(super) struct Unwritten {
+pub(crate) struct Unwritten {
     backlog: Arc<Backlog>,
     bytes: usize,
 }

@@ -14,8 +14,8 @@ use crate::buf::{Later, Mark, SHARE_BYTES_MIN, WriteQueue};
 use crate::http::{CHUNK_END, CHUNK_HEAD_BYTES_MAX, chunk_head};
 use crate::transport::MessageClass;
 #[cfg(feature = "compression")]
-use crate::transport::compression::{PREFIX_BYTES, stored_prefix};
-use crate::transport::message_class::ClassCounts;
+use crate::transport::protocol::compression::{PREFIX_BYTES, stored_prefix};
+use crate::transport::report::message_class::ClassCounts;
 use bytes::Buf;
 use std::io;
 use std::pin::Pin;

@@ -9,8 +9,8 @@ use crate::codec::msgapp;
 use crate::codec::{CodecConfig, groups, message, msgappv2};
 use crate::error::EncodeError;
 use crate::raftpb::RaftMessage;
-use crate::transport::identity::GROUP;
-use crate::transport::stream_codec::StreamCodec;
+use crate::transport::protocol::identity::GROUP;
+use crate::transport::protocol::stream_codec::StreamCodec;
 
 /// The encoder of a connection.
 #[derive(Debug)]

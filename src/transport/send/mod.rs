@@ -10,24 +10,20 @@
 //!
 //! `peer.rs` chooses the way of a message, and `accept` takes the connections that peers dial.
 
-mod batch;
+pub(crate) mod batch;
+pub(crate) mod deferral;
 mod direct;
-mod encoder;
+pub(crate) mod encoder;
 mod joined;
-#[cfg(feature = "compression")]
-mod packed_request;
+pub(crate) mod lane;
 #[cfg(feature = "compression")]
 mod packing;
-mod pipeline;
-mod queue;
+pub(crate) mod queue;
 mod shares;
 mod slices;
-mod snapshot;
-mod writer;
+pub(crate) mod writer;
 
 pub(crate) use encoder::Encoder;
-pub(crate) use pipeline::{PipelineLane, PipelineWriter};
+pub(crate) use lane::PipelineLane;
 pub(crate) use queue::{Close, SendQueue, Sending};
-pub use snapshot::SentSnapshot;
-pub(crate) use snapshot::{Pacer, SnapshotPlaces, SnapshotRequest};
 pub(crate) use writer::{Carriage, StreamWriter};

@@ -9,7 +9,7 @@
 use super::batch::{Batch, fill_chunk_size};
 use crate::buf::WriteQueue;
 use crate::http::{CHUNK_END, CHUNK_HEAD_BYTES_MAX};
-use crate::transport::compression::{PREFIX_BYTES, Packer, stored_prefix};
+use crate::transport::protocol::compression::{PREFIX_BYTES, Packer, stored_prefix};
 use bytes::Buf;
 use std::io;
 use std::mem::swap;

@@ -25,7 +25,7 @@ use crate::GroupId;
 #[cfg(feature = "etcd-2")]
 use crate::error::EncodeErrorKind;
 use crate::raftpb::{Message, MessageType, RaftMessage};
-use crate::transport::message_class::ClassCounts;
+use crate::transport::report::message_class::ClassCounts;
 use crate::transport::{Commits, Deferral, MessageClass, QueueLevel, QueueLimits, SendError};
 use std::collections::VecDeque;
 use std::future::Future;

@@ -16,9 +16,9 @@ use super::packing::Packing;
 use super::queue::{Next, SendQueue, TakenBatch};
 use super::slices::with_slices;
 use crate::http::LAST_CHUNK;
-use crate::transport::alarm::Ticks;
-use crate::transport::progress::ProgressTimeout;
-use crate::transport::stats::StreamCounters;
+use crate::transport::net::alarm::Ticks;
+use crate::transport::net::progress::ProgressTimeout;
+use crate::transport::report::stats::StreamCounters;
 use crate::transport::{BoxSocket, ConnectionError, Timeouts};
 use bytes::Buf;
 use std::future::{Future, poll_fn};
@@ -283,7 +283,7 @@ impl Drop for StreamWriter<'_> {
 }
 
 /// Writes the rest of a batch.
-pub(super) fn poll_write(
+pub(crate) fn poll_write(
     socket: &mut BoxSocket,
     batch: &mut Batch,
     cx: &mut Context<'_>,

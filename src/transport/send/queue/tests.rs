@@ -6,7 +6,7 @@ use super::*;
 use crate::codec::CodecConfig;
 use crate::raftpb::Entry;
 use crate::transport::ConnectionError;
-use crate::transport::stream_codec::StreamCodec;
+use crate::transport::protocol::stream_codec::StreamCodec;
 use bytes::Bytes;
 
 const FORMAT: BatchFormat = BatchFormat { is_chunked: true, is_vectored: true, is_packed: false };

@@ -5,7 +5,7 @@
 use super::{BULK, Connection, Direct, Lane, SendQueue, URGENT};
 use crate::raftpb::RaftMessage;
 use crate::transport::QueueLevel;
-use crate::transport::message_class::payload_bytes;
+use crate::transport::report::message_class::payload_bytes;
 use std::io::ErrorKind::{Interrupted, WouldBlock};
 use std::task::Waker;
 use tokio::runtime::Handle;

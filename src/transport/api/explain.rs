@@ -1,0 +1,31 @@
+//! Describes a refused message, with the facts that a [`SendError`] has no room for.
+//!
+//! The error itself is in `error.rs`.
+
+use crate::MemberId;
+use crate::error::EncodeErrorKind::{Entries, Limit};
+use crate::transport::{QueueLimits, SendError, SnapshotLimits, Transport};
+
+impl<M> Transport<M> {
+    /// Returns the text of `error` with the peer, and with the size and the setting of a limit.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn explain(&self, peer: MemberId, error: SendError) -> String {
+        let advice = match error {
+            SendError::QueueFull => {
+                let QueueLimits { messages_max, bytes_max } = self.config.queue;
+                let SnapshotLimits { sending_max, waiting_bytes_max, .. } =
+                    self.config.snapshot_limits;
+                format!(
+                    ": the limit is {messages_max} messages or {bytes_max} bytes (TransportConfig::queue), \
+                     and {sending_max} snapshots with {waiting_bytes_max} bytes of waiting ones (snapshot_limits)"
+                )
+            }
+            SendError::Encode(error) if matches!(error.kind, Limit { .. } | Entries { .. }) => {
+                ": raise TransportConfig::codec.limits on all members".to_owned()
+            }
+            _ => String::new(),
+        };
+        format!("cannot send to member {peer}: {error}{advice}")
+    }
+}

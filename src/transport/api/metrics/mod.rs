@@ -1,0 +1,193 @@
+//! The metrics of a transport, for Prometheus.
+//!
+//! The transport counts messages anyway. The metrics read these counters when Prometheus asks, so they cost nothing
+//! for each message.
+//!
+//! `metrics/families.rs` lists them. The embedder serves `/metrics`.
+
+mod families;
+
+use crate::MemberId;
+use crate::buf::Pool;
+use crate::transport::PeerStats;
+use crate::transport::peer::Peer;
+use crate::transport::peer::peers::Peers;
+use crate::transport::report::histogram::Durations;
+use families::FAMILIES;
+use prometheus::core::{Collector, Desc};
+use prometheus::proto::{
+    Bucket, Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily, MetricType,
+};
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The metrics of a [`Transport`](crate::transport::Transport). Needs the feature `prometheus`.
+///
+/// They have two kinds of names:
+///
+/// - `etcd_network_...`: the metrics of etcd's peer transport, with its names, types, labels and buckets
+/// - `raftwire_...`: queues, dropped messages, system calls, memory and clocks
+///
+/// Three things differ from etcd. Bytes are those on the connection, with all framing, where etcd counts the size
+/// of the messages. Link heartbeats belong to their sender, where etcd counts them for member 0. All
+/// senders that are not peers have the label `unknown`, where etcd creates a label for each address.
+///
+/// ```
+/// # use raftwire::{ClusterId, MemberId, raftpb::Message};
+/// # use raftwire::transport::{Transport, TransportConfig};
+/// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let transport = Transport::<Message>::new(TransportConfig::new(MemberId(1), ClusterId(7)))?;
+/// let registry = prometheus::Registry::new();
+/// registry.register(Box::new(transport.metrics()))?;
+/// // The response to `GET /metrics`:
+/// let text = prometheus::TextEncoder::new().encode_to_string(&registry.gather())?;
+/// # assert!(text.contains("raftwire_pool_pinned_bytes"));
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug)]
+pub struct Metrics {
+    local: MemberId,
+    peers: Arc<Peers>,
+    pool: Pool,
+    descriptions: Vec<Desc>,
+}
+
+impl Metrics {
+    pub(crate) fn new(local: MemberId, peers: Arc<Peers>, pool: Pool) -> Self {
+        let description = |family: &Family| {
+            let labels = family.labels.iter().map(ToString::to_string).collect();
+            let (name, help) = (family.name.to_owned(), family.help.to_owned());
+            Desc::new(name, help, labels, HashMap::new()).ok()
+        };
+        let descriptions = FAMILIES.iter().filter_map(description).collect();
+        Self { local, peers, pool, descriptions }
+    }
+}
+
+impl Collector for Metrics {
+    fn desc(&self) -> Vec<&Desc> {
+        self.descriptions.iter().collect()
+    }
+
+    fn collect(&self) -> Vec<MetricFamily> {
+        let peers = self.peers.all().into_iter();
+        let source = Source {
+            metrics: self,
+            peers: peers.map(|peer| (peer.id.to_string(), peer.stats(), peer)).collect(),
+        };
+        FAMILIES.iter().map(|family| family.read(&source)).collect()
+    }
+}
+
+/// The statistics from which all metrics are made.
+struct Source<'a> {
+    metrics: &'a Metrics,
+    /// The id of each peer as text, its statistics, and its other counters.
+    peers: Vec<(String, PeerStats, Arc<Peer>)>,
+}
+
+/// Metrics with the same name.
+struct Family {
+    name: &'static str,
+    help: &'static str,
+    metric_type: MetricType,
+    labels: &'static [&'static str],
+    read: fn(&Source<'_>, &mut Rows),
+}
+
+/// The values of a family, each with its labels.
+#[derive(Default)]
+struct Rows(Vec<(Vec<String>, Value)>);
+
+enum Value {
+    Number(f64),
+    Histogram(Histogram),
+}
+
+impl Rows {
+    fn add(&mut self, labels: &[&str], value: impl Into<Value>) {
+        let labels = labels.iter().map(ToString::to_string).collect();
+        self.0.push((labels, value.into()));
+    }
+}
+
+impl Family {
+    fn read(&self, source: &Source<'_>) -> MetricFamily {
+        let mut rows = Rows::default();
+        (self.read)(source, &mut rows);
+        let metric = |(labels, value): (Vec<String>, Value)| {
+            let pairs = self.labels.iter().zip(labels).map(|(name, value)| {
+                let mut pair = LabelPair::default();
+                pair.set_name((*name).to_owned());
+                pair.set_value(value);
+                pair
+            });
+            let mut metric = Metric::from_label(pairs.collect());
+            match value {
+                Value::Histogram(histogram) => metric.set_histogram(histogram),
+                Value::Number(number) if self.metric_type == MetricType::COUNTER => {
+                    let mut counter = Counter::default();
+                    counter.set_value(number);
+                    metric.set_counter(counter);
+                }
+                Value::Number(number) => {
+                    let mut gauge = Gauge::default();
+                    gauge.set_value(number);
+                    metric.set_gauge(gauge);
+                }
+            }
+            metric
+        };
+        let mut family = MetricFamily::default();
+        family.set_name(self.name.to_owned());
+        family.set_help(self.help.to_owned());
+        family.set_field_type(self.metric_type);
+        family.set_metric(rows.0.into_iter().map(metric).collect());
+        family
+    }
+}
+
+#[allow(clippy::cast_precision_loss, reason = "Prometheus has only floating-point numbers")]
+impl From<u64> for Value {
+    fn from(count: u64) -> Self {
+        Self::Number(count as f64)
+    }
+}
+
+impl From<usize> for Value {
+    fn from(count: usize) -> Self {
+        Self::from(count as u64)
+    }
+}
+
+impl From<Duration> for Value {
+    fn from(duration: Duration) -> Self {
+        Self::Number(duration.as_secs_f64())
+    }
+}
+
+impl<const BUCKETS: usize> From<&crate::transport::report::histogram::Histogram<BUCKETS>>
+    for Value
+{
+    fn from(histogram: &crate::transport::report::histogram::Histogram<BUCKETS>) -> Self {
+        let Durations { buckets, count, sum } = histogram.durations();
+        let mut cumulative = 0;
+        // Doubling is exact, so that the bounds have the same digits as etcd's.
+        let mut bound = histogram.first_bound.as_secs_f64() / 2.0;
+        let buckets = buckets.into_iter().map(|count| {
+            cumulative += count;
+            bound *= 2.0;
+            let mut bucket = Bucket::default();
+            bucket.set_upper_bound(bound);
+            bucket.set_cumulative_count(cumulative);
+            bucket
+        });
+        let mut histogram = Histogram::default();
+        histogram.set_bucket(buckets.collect());
+        histogram.set_sample_count(count);
+        histogram.set_sample_sum(sum.as_secs_f64());
+        Self::Histogram(histogram)
+    }
+}

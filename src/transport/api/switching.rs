@@ -1,0 +1,42 @@
+//! Tells the embedder which peers still run its old network, while a cluster switches to raftwire.
+
+use crate::MemberId;
+use crate::transport::Transport;
+use std::sync::atomic::Ordering::Relaxed;
+
+impl<M> Transport<M> {
+    /// Begins to find out which peers do not run raftwire. Call this before you add peers.
+    ///
+    /// Each connection then begins with a request for `/raft/probing`. So no message reaches a server that is not raftwire.
+    /// The adapters call this when they get an old network.
+    pub fn detect_old_peers(&self) {
+        self.peers.detection.is_on.store(true, Relaxed);
+    }
+
+    /// Returns whether to reach `peer` on your old network. It needs [`detect_old_peers`](Self::detect_old_peers).
+    ///
+    /// | the last dial found | result |
+    /// |---|---|
+    /// | raftwire, or a refused secret, certificate or cluster id | `Some(false)` |
+    /// | another server, or one without TLS that stays silent or keeps closing connections | `Some(true)` |
+    /// | a closed port, and this transport has [a port of its own](Self::serve) | `Some(true)`, because an old node lacks that port |
+    /// | any other failure | the same as before, and at first `Some(false)` |
+    ///
+    /// Returns `None` if the member is unknown, or until there is a first result. The transport keeps dialing a peer, but it dials a
+    /// [remote](Self::add_remote) only to send to it.
+    #[must_use]
+    pub fn is_old_peer(&self, peer: MemberId) -> Option<bool> {
+        self.peers.receiver(peer)?.verdict.is_old()
+    }
+
+    /// Waits until a dial has made [`is_old_peer`](Self::is_old_peer) differ from `known`, and returns the new value.
+    pub async fn old_peer_changed(&self, peer: MemberId, known: Option<bool>) -> Option<bool> {
+        loop {
+            let changed = self.peers.detection.changed.notified();
+            match self.is_old_peer(peer) {
+                now if now == known => changed.await,
+                now => return now,
+            }
+        }
+    }
+}

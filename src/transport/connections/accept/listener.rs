@@ -1,0 +1,81 @@
+//! Accepts connections from a listener.
+//!
+//! `connection.rs` serves each of them, and `connection_slots.rs` limits their number.
+
+use crate::transport::connections::context::TaskContext;
+use crate::transport::{BoxSocket, Event, SocketOptions, TransportError, TransportMessage};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// The pause after an error of the listener, for example if the process has too many open files.
+pub(crate) const ERROR_PAUSE: Duration = Duration::from_millis(100);
+
+/// A socket that listens.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Listener {
+    /// For URLs with `http` and `https`.
+    Tcp(tokio::net::TcpListener),
+    /// For URLs with `unix` and `unixs`.
+    #[cfg(unix)]
+    Unix(tokio::net::UnixListener),
+}
+
+impl Listener {
+    /// Waits for a connection. One over TCP gets the `options`, and has an address.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the system does, for example because the process has too many open files.
+    pub async fn accept(
+        &self,
+        options: &SocketOptions,
+    ) -> io::Result<(BoxSocket, Option<SocketAddr>)> {
+        match self {
+            Self::Tcp(listener) => {
+                let (socket, from) = listener.accept().await?;
+                // This fails if the other side has already disconnected. Then the first read fails too.
+                let _ = options.apply(&socket);
+                Ok((Box::new(socket), Some(from)))
+            }
+            #[cfg(unix)]
+            Self::Unix(listener) => Ok((Box::new(listener.accept().await?.0), None)),
+        }
+    }
+}
+
+/// Passes connections to `serve` until `serve` fails, which means that the transport has stopped.
+pub(crate) async fn accept_connections<M: TransportMessage>(
+    context: Arc<TaskContext<M>>,
+    listener: Listener,
+    serve: impl Fn(BoxSocket, Option<SocketAddr>) -> Result<(), TransportError>,
+) {
+    loop {
+        match listener.accept(&context.config.socket).await {
+            Ok((socket, from)) => {
+                if serve(socket, from).is_err() {
+                    return;
+                }
+            }
+            Err(error) if concerns_one_connection(&error) => {}
+            Err(error) => {
+                context.emit(&Event::NotAccepted { error: &error });
+                sleep(ERROR_PAUSE).await;
+            }
+        }
+    }
+}
+
+/// Whether the error belongs to the new connection, and not to the listener.
+pub(crate) fn concerns_one_connection(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::ConnectionAborted
+            | io::ErrorKind::ConnectionReset
+            | io::ErrorKind::ConnectionRefused
+            | io::ErrorKind::Interrupted
+    )
+}

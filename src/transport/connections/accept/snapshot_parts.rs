@@ -1,0 +1,208 @@
+//! Receives a snapshot in parts, which may arrive on several connections.
+//!
+//! ```text
+//! requests ──checked parts──▶ channel ──▶ JoinedParts, as a socket ──▶ snapshot_request::receive
+//! ```
+//!
+//! A task of its own receives the snapshot, so the handler does not notice a broken connection.
+//!
+//! `snapshot_part.rs` describes the requests, and `snapshot_request.rs` decodes their joined bytes.
+
+use super::posted::Origin;
+use super::snapshot_request::{self, Incoming};
+use crate::MemberId;
+use crate::http::{Body, Headers};
+use crate::transport::connections::context::TaskContext;
+use crate::transport::net::body::BodyReader;
+#[cfg(feature = "compression")]
+use crate::transport::protocol::compression::unpack_part;
+use crate::transport::protocol::response::HttpResponse;
+use crate::transport::protocol::snapshot_part::{DAMAGED, PART_BYTES_MAX, PartHead, PartKind};
+use crate::transport::{BoxSocket, TransportMessage};
+use bytes::{Bytes, BytesMut};
+use std::collections::BTreeMap;
+use std::io;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncRead, ReadBuf};
+use tokio::sync::{mpsc, watch};
+use tokio::time::timeout;
+
+/// How many checked parts wait for the handler.
+const WAITING_PARTS: usize = 4;
+
+/// How many finished snapshots are remembered, for senders that have missed the response.
+const FINISHED_MAX: usize = 64;
+
+/// The sender, its number for the snapshot, and whether it has the address of a peer. So a stranger cannot touch the
+/// snapshot of a peer.
+type Key = (Option<MemberId>, u64, bool);
+
+/// The snapshots that arrive in parts.
+#[derive(Default)]
+pub(crate) struct PartedSnapshots(Mutex<BTreeMap<Key, Arc<Parted>>>);
+
+struct Parted {
+    input: tokio::sync::Mutex<Input>,
+    /// The response to the whole snapshot, once it is saved or has failed.
+    outcome: watch::Receiver<Option<HttpResponse>>,
+}
+
+/// What has arrived of a snapshot.
+struct Input {
+    bytes: u64,
+    checksum: u32,
+    /// Takes the parts, and then an empty one for the end. If it is dropped earlier, the snapshot fails.
+    parts: mpsc::Sender<Bytes>,
+}
+
+impl PartedSnapshots {
+    fn all(&self) -> MutexGuard<'_, BTreeMap<Key, Arc<Parted>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Ends all snapshots.
+    pub(crate) fn clear(&self) {
+        self.all().clear();
+    }
+
+    /// Adds a snapshot. It replaces one that the sender has begun before it restarted.
+    fn insert(&self, key: Key, parted: Parted) {
+        let mut all = self.all();
+        let is_open = |parted: &Arc<Parted>| parted.outcome.borrow().is_none();
+        if all.values().filter(|parted| !is_open(parted)).count() >= FINISHED_MAX {
+            all.retain(|_, parted| is_open(parted));
+        }
+        all.insert(key, Arc::new(parted));
+    }
+}
+
+/// Answers one request of a snapshot in parts. The error is the response too.
+pub(super) async fn answer<M: TransportMessage>(
+    context: &Arc<TaskContext<M>>,
+    origin: Origin,
+    kind: PartKind,
+    headers: &Headers,
+    mut body: BodyReader<'_>,
+) -> Result<(), HttpResponse> {
+    let head = PartHead::read(headers)
+        .ok_or_else(|| HttpResponse::error(400, "invalid snapshot header"))?;
+    let key = (origin.named, head.id, origin.is_peer);
+    let all = || context.parted_snapshots.all();
+    // The sender may have become a peer since it opened the snapshot.
+    let known_key = if all().contains_key(&key) { key } else { (key.0, key.1, false) };
+    let parted = match kind {
+        PartKind::Open => return open(context, origin, key),
+        PartKind::Cancel => {
+            all().remove(&known_key);
+            return Ok(());
+        }
+        PartKind::Part | PartKind::End => all().get(&known_key).cloned(),
+    };
+    let parted = parted.ok_or_else(|| HttpResponse::error(404, "unknown snapshot"))?;
+    // With room for the whole part, its pieces need not be joined.
+    let announced = body.body.bytes_left().and_then(|bytes| usize::try_from(bytes).ok());
+    let room = announced.unwrap_or_default().min(PART_BYTES_MAX);
+    body.unparsed.reserve(room.saturating_sub(body.unparsed.len()));
+    let bytes = match body.read_all(PART_BYTES_MAX).await {
+        Ok(Some(bytes)) if bytes.is_empty() == (kind == PartKind::End) => bytes,
+        Ok(_) => return Err(HttpResponse::error(400, "invalid length of a part")),
+        Err(_) => return Err(HttpResponse::error(DAMAGED, "error reading a part")),
+    };
+    #[cfg(feature = "compression")]
+    let bytes = if context.identity.compresses_with(headers) {
+        let damaged = || HttpResponse::error(DAMAGED, "invalid compressed part");
+        unpack_part(&bytes).ok_or_else(damaged)?.into()
+    } else {
+        bytes
+    };
+    let added = timeout(context.config.timeouts.snapshot, parted.add(head, bytes)).await;
+    added.unwrap_or_else(|_| Err(HttpResponse::error(500, "the handler is busy")))
+}
+
+/// Starts the task that receives a snapshot.
+fn open<M: TransportMessage>(
+    context: &Arc<TaskContext<M>>,
+    origin: Origin,
+    key: Key,
+) -> Result<(), HttpResponse> {
+    let permit = snapshot_request::admit(context, origin)?;
+    let (parts, waiting) = mpsc::channel(WAITING_PARTS);
+    let (finish, outcome) = watch::channel(None);
+    let input = Input { bytes: 0, checksum: 0, parts }.into();
+    context.parted_snapshots.insert(key, Parted { input, outcome });
+    let shared = context.clone();
+    (context.starter.task)(Box::pin(async move {
+        let joined = JoinedParts { waiting, current: Bytes::new(), has_ended: false };
+        let timeouts = &shared.config.timeouts;
+        let incoming = Incoming {
+            socket: &mut (Box::new(tokio::io::join(joined, tokio::io::sink())) as BoxSocket),
+            unparsed: &mut BytesMut::new(),
+            body: &mut Body::until_close(),
+            // A sender needs up to four read timeouts to notice that its connection is dead.
+            timeout: timeouts.read * 4 + timeouts.resume,
+        };
+        let response = snapshot_request::receive(&shared, origin, incoming).await;
+        drop(permit);
+        finish.send_replace(Some(response.unwrap_or_else(stopped)));
+    }));
+    Ok(())
+}
+
+fn stopped() -> HttpResponse {
+    HttpResponse::error(500, "this member has stopped receiving the snapshot")
+}
+
+impl Parted {
+    /// Checks a part, and passes it on. For the end, this waits until the snapshot is saved.
+    async fn add(&self, head: PartHead, bytes: Bytes) -> Result<(), HttpResponse> {
+        let mut input = self.input.lock().await;
+        let len = bytes.len() as u64;
+        // The sender repeats the parts whose responses it has missed.
+        if len > 0 && head.offset.saturating_add(len) <= input.bytes {
+            return Ok(());
+        }
+        if head.offset != input.bytes {
+            return Err(HttpResponse::error(409, "the part does not follow the last one"));
+        }
+        if crc32c::crc32c_append(input.checksum, &bytes) != head.checksum {
+            return Err(HttpResponse::error(DAMAGED, "wrong checksum"));
+        }
+        if input.parts.send(bytes).await.is_ok() && len > 0 {
+            (input.bytes, input.checksum) = (input.bytes + len, head.checksum);
+            return Ok(());
+        }
+        drop(input);
+        let mut outcome = self.outcome.clone();
+        let known = outcome.wait_for(Option::is_some).await.ok().and_then(|known| known.clone());
+        match known.unwrap_or_else(stopped) {
+            response if response.status == 204 => Ok(()),
+            response => Err(response),
+        }
+    }
+}
+
+/// The parts of a snapshot as one stream of bytes.
+struct JoinedParts {
+    waiting: mpsc::Receiver<Bytes>,
+    current: Bytes,
+    has_ended: bool,
+}
+
+impl AsyncRead for JoinedParts {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        room: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.current.is_empty() && !self.has_ended {
+            let canceled = || io::Error::new(io::ErrorKind::UnexpectedEof, "it was canceled");
+            self.current = ready!(self.waiting.poll_recv(cx)).ok_or_else(canceled)?;
+            self.has_ended = self.current.is_empty();
+        }
+        let len = self.current.len().min(room.remaining());
+        room.put_slice(&self.current.split_to(len));
+        Poll::Ready(Ok(()))
+    }
+}

@@ -1,0 +1,232 @@
+//! The context that all tasks of a running transport share, and the events of an open stream.
+//!
+//! The state of each peer is in `peer.rs`, and the handles of the tasks are in `tasks.rs`.
+
+use super::accept::PartedSnapshots;
+use super::connection_slots::ConnectionSlots;
+use super::snapshot::Pacer;
+use crate::buf::Pool;
+use crate::transport::calls::{Handlers, Room};
+use crate::transport::peer::Peer;
+use crate::transport::peer::peers::Peers;
+use crate::transport::protocol::identity::Identity;
+use crate::transport::report::drops::DropReason;
+use crate::transport::report::stats::StreamCounters;
+use crate::transport::send::SendQueue;
+use crate::transport::{
+    ConnectionError, Dialer, Direction, Event, MessageHandler, StreamKind, TcpDial, TransportConfig,
+};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use tokio::sync::Semaphore;
+
+type Start<T> = Box<dyn Fn(T) + Send + Sync>;
+
+/// Starts tasks of the transport, unless it has stopped.
+pub(crate) struct Starter {
+    pub(crate) task: Start<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    /// Starts the writers of a remote.
+    pub(crate) writers: Start<Arc<Peer>>,
+}
+
+/// The context that all tasks of a running transport share.
+pub(crate) struct TaskContext<M> {
+    pub(crate) config: Arc<TransportConfig>,
+    pub(crate) identity: Identity,
+    pub(crate) dialer: Dialer,
+    pub(crate) slots: Arc<ConnectionSlots>,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) handler: Arc<dyn MessageHandler<M>>,
+    pub(crate) call_handlers: Arc<Handlers>,
+    /// The memory for calls from members that are not peers.
+    pub(crate) unknown_callers: Room,
+    /// The memory for messages from unknown addresses.
+    ///
+    /// Anyone can announce a large message and send most of it. This must not stop the streams of peers.
+    pub(crate) unknown_pool: Pool,
+    /// Limits the bytes of long messages in chunked bodies: from unknown addresses, and from those of peers.
+    pub(crate) chunked_room: [Semaphore; 2],
+    /// Limits how many snapshots are received at once: from unknown addresses, and from those of peers.
+    pub(crate) snapshot_permits: [Arc<Semaphore>; 2],
+    pub(crate) parted_snapshots: PartedSnapshots,
+    /// Limits the rate of the snapshots that are sent.
+    pub(crate) pacer: Arc<Pacer>,
+    /// How many snapshots this member has begun to send.
+    pub(crate) snapshots_begun: AtomicU64,
+    pub(crate) starter: Starter,
+    /// The time for TLS handshakes with unknown addresses.
+    #[cfg(feature = "tls-no-provider")]
+    pub(crate) strangers_share: super::accept::CpuShare,
+    #[cfg(feature = "tracing")]
+    log: crate::transport::report::log::EventLog,
+}
+
+/// Returns the pool for messages from unknown addresses, which has an eighth of the budget.
+fn unknown_pool(pool: &Pool) -> Pool {
+    let mut config = *pool.config();
+    config.budget_bytes = (config.budget_bytes / 8).max(config.block_bytes);
+    config.free_bytes_max /= 8;
+    Pool::new(config)
+}
+
+/// Returns how many bytes the long messages in chunked bodies may have together, before they reach `pool`.
+pub(crate) fn chunked_bytes_max(pool: &Pool) -> usize {
+    (pool.config().budget_bytes / 2).min(Semaphore::MAX_PERMITS)
+}
+
+impl<M: 'static> TaskContext<M> {
+    pub(crate) fn new(
+        config: Arc<TransportConfig>,
+        peers: Arc<Peers>,
+        pacer: Arc<Pacer>,
+        handler: Arc<dyn MessageHandler<M>>,
+        call_handlers: Arc<Handlers>,
+        starter: Starter,
+    ) -> Self {
+        let dial = config.dial.clone().unwrap_or_else(|| {
+            let dial = TcpDial::new(config.socket, config.timeouts.connect);
+            #[cfg(feature = "tls-no-provider")]
+            let dial = dial.with_tls(config.tls.clone());
+            Arc::new(dial)
+        });
+        let dialer = Dialer::new(dial, config.timeouts.connect);
+        #[cfg(feature = "tls-no-provider")]
+        let dialer = dialer.with_tls(config.tls.clone());
+        let unknown_pool = unknown_pool(&config.pool);
+        Self {
+            identity: Identity::of(&config),
+            dialer,
+            chunked_room: [&unknown_pool, &config.pool]
+                .map(|pool| Semaphore::new(chunked_bytes_max(pool))),
+            call_handlers,
+            unknown_callers: Room::new(config.call_bytes_max),
+            unknown_pool,
+            slots: Arc::new(ConnectionSlots::new(config.connections_max)),
+            snapshot_permits: [(); 2]
+                .map(|()| Arc::new(Semaphore::new(config.snapshot_limits.receiving_max))),
+            parted_snapshots: PartedSnapshots::default(),
+            pacer,
+            snapshots_begun: AtomicU64::new(0),
+            starter,
+            config,
+            peers,
+            handler,
+            #[cfg(feature = "tls-no-provider")]
+            strangers_share: super::accept::CpuShare::new(),
+            #[cfg(feature = "tracing")]
+            log: crate::transport::report::log::EventLog::new(),
+        }
+    }
+
+    /// Returns the memory for the messages of a connection.
+    pub(crate) fn pool_for(&self, is_peer: bool) -> Pool {
+        if is_peer { self.config.pool.clone() } else { self.unknown_pool.clone() }
+    }
+
+    /// Returns the memory for the answers on a duplex connection.
+    ///
+    /// A peer behind NAT has an unknown address, and strangers must not stop its answers. So such a connection gets
+    /// a few blocks of its own. Each peer has only one of these connections.
+    pub(crate) fn pool_for_answers(&self, is_peer: bool) -> Pool {
+        const BLOCKS: usize = 4;
+        if is_peer {
+            return self.config.pool.clone();
+        }
+        let mut config = *self.config.pool.config();
+        config.budget_bytes = config.budget_bytes.min(config.block_bytes.saturating_mul(BLOCKS));
+        Pool::new(config)
+    }
+
+    /// Logs an event and reports it to the handler. A panic there does not end the calling task.
+    pub(crate) fn emit(&self, event: &Event<'_>) {
+        self.log(event);
+        let _ = catch_unwind(AssertUnwindSafe(|| self.handler.event(event)));
+    }
+
+    /// Logs an event, without a report to the handler.
+    #[inline]
+    #[cfg_attr(not(feature = "tracing"), expect(unused_variables, reason = "there is no log"))]
+    pub(crate) fn log(&self, event: &Event<'_>) {
+        #[cfg(feature = "tracing")]
+        if !event.is_traffic() {
+            self.log.log(event, self.is_usual(event));
+        }
+    }
+
+    /// Whether the event is a failure that needs no warning yet, because the peer may be starting or is on the old network.
+    #[cfg(feature = "tracing")]
+    pub(crate) fn is_usual(&self, event: &Event<'_>) -> bool {
+        let peer = crate::transport::report::log::starting_peer(event)
+            .and_then(|id| self.peers.receiver(id));
+        let failed = crate::transport::report::log::failure(event)
+            .and_then(|(id, _)| self.peers.receiver(id));
+        peer.is_some_and(|peer| peer.may_be_starting())
+            || failed.is_some_and(|peer| peer.verdict.is_old() == Some(true))
+    }
+
+    #[cfg(not(feature = "tracing"))]
+    pub(crate) const fn is_usual(&self, _: &Event<'_>) -> bool {
+        false
+    }
+
+    /// Reports the messages that were queued and not sent. Returns how many there are.
+    pub(crate) fn report_lost(
+        &self,
+        peer: &Peer,
+        queue: &SendQueue,
+        counters: &StreamCounters,
+    ) -> usize {
+        let lost = queue.take_lost();
+        counters.lost_messages(lost.total());
+        let Peer { id: peer, drops, .. } = peer;
+        let peer = *peer;
+        for (class, messages) in lost.iter() {
+            drops.add(class, DropReason::Lost, messages as u64);
+            self.emit(&Event::Lost { peer, class, messages });
+        }
+        lost.total()
+    }
+}
+
+/// Reports the events of an open stream. `new` reports that the stream has opened.
+///
+/// Dropping this reports the end of the stream and the lost messages. It happens on drop because the task of a
+/// stream may be aborted at any time.
+pub(crate) struct OpenStream<'a, M: 'static> {
+    context: &'a TaskContext<M>,
+    peer: &'a Peer,
+    kind: StreamKind,
+    direction: Direction,
+    connection: u64,
+    /// Why the stream ended.
+    pub(crate) error: ConnectionError,
+}
+
+impl<'a, M: 'static> OpenStream<'a, M> {
+    pub(crate) fn new(
+        context: &'a TaskContext<M>,
+        peer: &'a Peer,
+        kind: StreamKind,
+        direction: Direction,
+        connection: u64,
+    ) -> Self {
+        peer.status.stream_opened(direction);
+        context.emit(&Event::Opened { peer: peer.id, kind, direction, connection });
+        Self { context, peer, kind, direction, connection, error: ConnectionError::Stopped }
+    }
+}
+
+impl<M: 'static> Drop for OpenStream<'_, M> {
+    fn drop(&mut self) {
+        let Self { kind, direction, connection, .. } = *self;
+        let (peer, error) = (self.peer.id, &self.error);
+        let silence = self.peer.status.stream_ended(direction, error);
+        self.context.emit(&Event::Ended { peer, kind, direction, connection, error });
+        self.peer.end_streams_after(silence);
+        if direction == Direction::Outgoing {
+            self.context.report_lost(self.peer, self.peer.queue(kind), self.peer.counters(kind));
+        }
+    }
+}

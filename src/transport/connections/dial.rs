@@ -1,0 +1,121 @@
+//! Connects to a peer, and records what the dial has found.
+
+use super::context::TaskContext;
+use crate::MemberId;
+use crate::transport::net::client::HttpClient;
+use crate::transport::peer::Peer;
+use crate::transport::peer::old_peers::Finding;
+use crate::transport::settings::cleartext::refusal;
+use crate::transport::{
+    BoxSocket, Cleartext, ConnectionError, Event, PeerUrl, Purpose, TransportError, Version,
+};
+use std::io;
+
+impl HttpClient {
+    /// Connects to `peer` at `url`.
+    pub(crate) async fn dial<M: 'static>(
+        context: &TaskContext<M>,
+        peer: &Peer,
+        url: &PeerUrl,
+    ) -> Result<Self, ConnectionError> {
+        Self::dial_for(Purpose::Raft, context, peer, url).await
+    }
+
+    pub(crate) async fn dial_for<M: 'static>(
+        purpose: Purpose,
+        context: &TaskContext<M>,
+        peer: &Peer,
+        url: &PeerUrl,
+    ) -> Result<Self, ConnectionError> {
+        match context.config.has_secret() || context.peers.detection.is_on() {
+            true => Box::pin(Self::dial_and_greet(context, peer, url)).await,
+            false => Self::connect(purpose, context, peer, url).await,
+        }
+    }
+
+    async fn dial_and_greet<M: 'static>(
+        context: &TaskContext<M>,
+        peer: &Peer,
+        url: &PeerUrl,
+    ) -> Result<Self, ConnectionError> {
+        // A greeting speaks only for its own connection, so a proxy must open a tunnel.
+        let connect = || Self::connect(Purpose::Upgrade, context, peer, url);
+        let record = |finding| context.peers.detection.record(&peer.verdict, finding);
+        let mut client = connect().await.inspect_err(|it| record(Finding::of_connecting(it)))?;
+        let is_reusable = client.introduce(context, peer.id, url).await;
+        record(Finding::of_greeting(is_reusable.as_ref().err(), url.is_tls()));
+        if is_reusable.inspect_err(|_| client.failed())? { Ok(client) } else { connect().await }
+    }
+
+    /// Connects without a greeting.
+    pub(crate) async fn connect<M: 'static>(
+        purpose: Purpose,
+        context: &TaskContext<M>,
+        peer: &Peer,
+        url: &PeerUrl,
+    ) -> Result<Self, ConnectionError> {
+        context.check_dial(peer.id, url)?;
+        let direct = async || match context.dialer.direct(url).await {
+            Ok(socket) => Ok((socket, None)),
+            // The error of a late dial contains `DialTimeout`.
+            Err(error) => Err(error.downcast().unwrap_or_else(ConnectionError::Dial)),
+        };
+        // Neither a node on an old network nor etcd before 2.2 answers probes.
+        let may_ignore_probes = context.peers.detection.is_on()
+            || !context.identity.version_min.is_at_least(&Version::new(2, 2, 0));
+        let (socket, way) = match context.config.proxies.as_ref().filter(|it| it.cover(url)) {
+            Some(proxies) => match Box::pin(proxies.open(&context.dialer, url, purpose)).await {
+                Err(_) if may_ignore_probes => direct().await?,
+                opened => opened.map_err(ConnectionError::Dial)?,
+            },
+            None => direct().await?,
+        };
+        let via = way.as_ref().and_then(|way| way.via(purpose));
+        context.check_dialed(peer.id, url, &socket)?;
+        // Anyone may use the proxy, so its address must not count as that of the peer.
+        if via.is_none()
+            && let Some(address) = (*socket).carrier().and_then(|socket| socket.peer_addr().ok())
+        {
+            peer.urls().reached(address.ip());
+        }
+        Ok(Self { via, way, ..Self::new(socket) })
+    }
+}
+
+impl<M: 'static> TaskContext<M> {
+    /// Checks a URL before it is dialed.
+    fn check_dial(&self, peer: MemberId, url: &PeerUrl) -> Result<(), ConnectionError> {
+        self.config.check_urls(peer, std::slice::from_ref(url)).map_err(not_dialed)
+    }
+
+    /// Checks a socket that was dialed, before anything is written to it.
+    fn check_dialed(
+        &self,
+        peer: MemberId,
+        url: &PeerUrl,
+        socket: &BoxSocket,
+    ) -> Result<(), ConnectionError> {
+        let config = &self.config;
+        if config.cleartext == Cleartext::Allow || !config.lacks_tls(socket, Some(url)) {
+            return Ok(());
+        }
+        let fact = match url.is_tls() {
+            true => {
+                format!("TransportConfig::dial returned no TlsStream for member {peer} at {url}")
+            }
+            false => config.plain_url(peer, url),
+        };
+        if config.cleartext == Cleartext::Refuse {
+            return Err(not_dialed(refusal(
+                &fact,
+                "Pass the socket through Tls::connect as a BoxSocket",
+            )));
+        }
+        self.emit(&Event::Cleartext { peer: Some(peer), reason: &fact });
+        Ok(())
+    }
+}
+
+fn not_dialed(error: TransportError) -> ConnectionError {
+    ConnectionError::Dial(io::Error::new(io::ErrorKind::Unsupported, error))
+}

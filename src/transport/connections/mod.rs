@@ -1,0 +1,22 @@
+//! The tasks that dial, accept, read and write.
+
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
+pub(crate) mod accept;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
+pub(crate) mod callee;
+pub(crate) mod connection_slots;
+pub(crate) mod context;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
+pub(crate) mod dial;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
+pub(crate) mod greeting;
+#[cfg(feature = "compression")]
+pub(crate) mod packed_request;
+pub(crate) mod pipeline;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
+pub(crate) mod probe;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
+pub(crate) mod receive;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
+pub(crate) mod remotes;
+pub(crate) mod snapshot;

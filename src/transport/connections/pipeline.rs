@@ -1,0 +1,323 @@
+//! The pipeline: messages that are sent as HTTP requests, on connections that this member dials.
+//!
+//! It carries messages while the peer has opened no stream, and large ones that would delay others on the
+//! `message` stream.
+//!
+//! ```text
+//! Transport::send ──▶ PipelineLane ──batches──▶ PipelineWriter ──▶ the connection that this member dialed
+//!                                                     ▲──── 204 ◀──┘
+//! ```
+//!
+//! etcd sends each request on one of four connections, so messages may overtake each other. Here each lane has a
+//! connection, and sends a request once the last one is answered. So a lane keeps its order. Each batch of its queue
+//! is one request. etcd stalls for up to 5 s if a connection carries several requests at once.
+//!
+//! `peer.rs` decides which messages come here. `snapshot` sends the snapshots.
+//!
+//! Source: etcd 3.7.4, `rafthttp/pipeline.go:64-176`.
+
+use super::context::TaskContext;
+#[cfg(feature = "compression")]
+use super::packed_request::pack_request;
+use crate::transport::net::client::HttpClient;
+use crate::transport::net::progress::ProgressTimeout;
+use crate::transport::peer::Peer;
+use crate::transport::peer::failures::Failures;
+use crate::transport::protocol::request::{MESSAGE_LINE, check_post_response, message_head};
+use crate::transport::send::batch::BatchFormat;
+use crate::transport::send::encoder::{Encoder, RequestEncoder};
+use crate::transport::send::lane::PipelineLane;
+use crate::transport::send::queue::{Next, SendQueue, TakenBatch};
+use crate::transport::send::writer::poll_write;
+use crate::transport::{ConnectionError, Event, PeerUrl, TransportMessage};
+use bytes::Buf;
+use std::borrow::Cow;
+use std::future::{Future, poll_fn};
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
+
+const FORMAT: BatchFormat = BatchFormat { is_chunked: false, is_vectored: true, is_packed: false };
+
+/// How long an unused connection may be used again. etcd closes it after 5 s.
+const REUSE_MAX: Duration = Duration::from_secs(4);
+
+/// Sends the messages of one lane to one peer.
+pub(crate) struct PipelineWriter<M> {
+    pub(crate) context: Arc<TaskContext<M>>,
+    pub(crate) peer: Arc<Peer>,
+    pub(crate) lane: PipelineLane,
+}
+
+impl<M: TransportMessage> PipelineWriter<M> {
+    /// Opens the lane, so that its queue accepts messages.
+    ///
+    /// Returns `None` if the peer has no address, or if the queue is closed.
+    pub(crate) fn attach(&self) -> Option<Attached<M>> {
+        let (context, peer, lane) = (self.context.clone(), self.peer.clone(), self.lane);
+        let url = peer.urls().current()?;
+        let number = peer.pipeline(lane).attach(FORMAT, encoder(&context, &peer, &url))?;
+        Some(Attached {
+            context,
+            peer,
+            lane,
+            number,
+            url,
+            batch: None,
+            client: None,
+            was_answered: false,
+            #[cfg(feature = "compression")]
+            packer: None,
+        })
+    }
+
+    /// Sends messages until the lane is closed.
+    ///
+    /// `opened` delivers the lane if the caller has already opened it.
+    pub(crate) async fn run(self, opened: oneshot::Receiver<Attached<M>>) {
+        let mut opened = opened.await.ok();
+        let queue = self.peer.pipeline(self.lane);
+        let (mut failures, mut pause) = (Failures::default(), Duration::ZERO);
+        loop {
+            let updated = self.peer.urls_updated();
+            let Some(mut attached) = opened.take().or_else(|| self.attach()) else {
+                if queue.is_closed() {
+                    return;
+                }
+                updated.await;
+                continue;
+            };
+            let number = attached.number;
+            {
+                let mut sending = pin!(attached.send_batches(&mut failures));
+                // Closing the queue wakes this task, whatever it waits for.
+                poll_fn(|cx| match queue.is_attached(number) {
+                    true => sending.as_mut().poll(cx),
+                    false => Poll::Ready(()),
+                })
+                .await;
+            }
+            let (was_answered, config) = (attached.was_answered, &self.context.config);
+            drop(attached);
+            // All groups hear of each loss. While the lane is closed, only a group that sends gets an error.
+            if config.has_groups && !queue.is_closed() {
+                let redial = &config.redial;
+                pause = if was_answered {
+                    Duration::ZERO
+                } else {
+                    (pause * 2).max(redial.wait_min).min(redial.wait_max)
+                };
+                let _ = timeout(pause, self.peer.closed()).await;
+            }
+        }
+    }
+}
+
+/// A queue that accepts messages. Dropping this drops the messages that are not answered, and reports them.
+pub(crate) struct Attached<M: TransportMessage> {
+    context: Arc<TaskContext<M>>,
+    peer: Arc<Peer>,
+    lane: PipelineLane,
+    number: u64,
+    /// The address in the heads of requests.
+    url: PeerUrl,
+    /// The batch that is not answered.
+    batch: Option<TakenBatch>,
+    /// The connection, and when it was last used.
+    client: Option<(HttpClient, Instant)>,
+    /// Whether the peer has accepted a message since the lane was opened.
+    was_answered: bool,
+    /// Created when the first large message is posted to a peer that supports compression.
+    #[cfg(feature = "compression")]
+    packer: Option<crate::transport::protocol::compression::Packer>,
+}
+
+impl<M: TransportMessage> Attached<M> {
+    fn queue(&self) -> &SendQueue {
+        self.peer.pipeline(self.lane)
+    }
+
+    /// Drops the queued messages without calling the handler.
+    pub(crate) fn discard(self) {
+        self.queue().end(self.number, None);
+        self.queue().take_lost();
+    }
+
+    /// Sends batch after batch, until the peer cannot be reached or the queue is closed.
+    ///
+    /// If the peer refuses a message, its batch is lost. If the peer cannot be reached, all queued messages are
+    /// lost. They would be outdated before the peer is back.
+    async fn send_batches(&mut self, failures: &mut Failures) {
+        while self.next_batch().await {
+            let Some(url) = self.peer.urls().current() else {
+                return;
+            };
+            if url != self.url {
+                self.queue().set_encoder(self.number, encoder(&self.context, &self.peer, &url));
+                (self.url, self.client) = (url.clone(), None);
+            }
+            let peer = self.peer.clone();
+            // After a move only this batch is lost. The others go to the new address.
+            let sent = peer.until_moved(&url, self.send_batch()).await;
+            let (error, is_answered) = match sent.unwrap_or_else(|moved| Ok(Some(moved))) {
+                Ok(None) => {
+                    (*failures, self.was_answered) = (Failures::default(), true);
+                    continue;
+                }
+                Ok(Some(refusal)) => (refusal, true),
+                Err(error) => (error, false),
+            };
+            self.peer.urls().failed(&self.url);
+            if failures.is_new(Some(self.url.clone()), &error) {
+                self.context.emit(&Event::NotPosted { peer: self.peer.id, error: &error });
+            }
+            if !is_answered {
+                self.peer.failed(&error);
+                return;
+            }
+            if let Some(batch) = &self.batch {
+                self.queue().count_lost(batch);
+            }
+            self.report_lost();
+        }
+    }
+
+    /// Waits for the next batch. Returns `false` if the queue is closed.
+    async fn next_batch(&mut self) -> bool {
+        let queue = self.peer.pipeline(self.lane);
+        poll_fn(|cx| match queue.next(self.number, self.batch.take(), cx.waker()) {
+            Next::Write(batch) => {
+                self.batch = Some(batch);
+                Poll::Ready(true)
+            }
+            Next::End => Poll::Ready(false),
+            Next::Wait => {
+                // The peer closes a connection that is not used. Nothing else can arrive now.
+                if let Some((HttpClient { socket, received, .. }, _)) = &mut self.client
+                    && pin!(socket.read_buf(received)).poll(cx).is_ready()
+                {
+                    self.client = None;
+                }
+                Poll::Pending
+            }
+        })
+        .await
+    }
+
+    /// Writes the request of the batch, and reads the response. Returns the refusal, if it is one.
+    async fn send_batch(&mut self) -> Result<Option<ConnectionError>, ConnectionError> {
+        let Some(TakenBatch { batch, .. }) = &mut self.batch else {
+            return Ok(None);
+        };
+        // An open compressed stream shows that the peer supports compression. With groups, large messages use that stream instead.
+        #[cfg(feature = "compression")]
+        if !self.context.identity.has_groups
+            && self.peer.queue(crate::transport::StreamKind::Message).is_packed()
+        {
+            let head = || message_head(&self.context.identity, self.peer.id, &self.url);
+            pack_request(batch.buffer(), &mut self.packer, head)
+                .await
+                .map_err(ConnectionError::Io)?;
+        }
+        let mut client = match self.client.take() {
+            Some((client, used)) if used.elapsed() < REUSE_MAX && !client.is_outdated() => client,
+            _ => HttpClient::dial(&self.context, &self.peer, &self.url).await?,
+        };
+        let config = &self.context.config;
+        let counters = &self.peer.pipeline_counters;
+        // The request was encoded before its way was known. A proxy needs another first line, and a secret one more header.
+        if let Cow::Owned(start) = client.addressed(MESSAGE_LINE) {
+            batch.buffer().advance(MESSAGE_LINE.len());
+            let written = timeout(config.timeouts.head, client.socket.write_all(&start)).await;
+            let written = written.map_err(|_| ConnectionError::WriteTimeout(config.timeouts.head));
+            written?.map_err(ConnectionError::Io)?;
+        }
+        let mut progress = ProgressTimeout::new(config.timeouts.head);
+        let response = poll_fn(|cx| {
+            if let Poll::Ready(timeout) = progress.poll_expired(cx) {
+                return Poll::Ready(Err(ConnectionError::ReadTimeout(timeout)));
+            }
+            while !batch.buffer().is_empty() {
+                match poll_write(&mut client.socket, batch, cx) {
+                    Poll::Ready(Ok(bytes)) if bytes > 0 => {
+                        batch.buffer().advance(bytes);
+                        counters.wrote(bytes);
+                    }
+                    Poll::Ready(Ok(_)) => return Poll::Ready(Err(ConnectionError::HeadTruncated)),
+                    Poll::Ready(Err(error)) => return Poll::Ready(Err(ConnectionError::Io(error))),
+                    Poll::Pending => break,
+                }
+                progress.progress();
+            }
+            if let Poll::Ready(Err(error)) = Pin::new(&mut client.socket).poll_flush(cx) {
+                return Poll::Ready(Err(ConnectionError::Io(error)));
+            }
+            // The peer may refuse a request before it has received all of it.
+            loop {
+                if let Some((head, len)) = client.parse_head(&config.head)? {
+                    client.received.advance(len);
+                    if head.is_interim() {
+                        continue;
+                    }
+                    return Poll::Ready(Ok(head));
+                }
+                // Received bytes are not counted as progress. Otherwise a peer could hold the lane for hours, with a
+                // byte now and then.
+                match poll_received(&mut client, cx) {
+                    Poll::Ready(result) => result?,
+                    Poll::Pending => return Poll::Pending,
+                }
+            }
+        })
+        .await
+        .inspect_err(|_| client.failed())?;
+        if response.status != 204 {
+            let (text, _) = client.text(&response, config.timeouts.head).await;
+            return Ok(check_post_response(&response, &text, &self.context.identity).err());
+        }
+        if !batch.buffer().is_empty() {
+            // The peer cannot have received the whole message. The rest of it must not precede another request.
+            return Ok(Some(ConnectionError::UnexpectedBytes));
+        }
+        counters.wrote_messages(1);
+        self.peer.status.responded();
+        // Further bytes would count as the response to the next request.
+        if response.keeps_alive() && client.received.is_empty() {
+            self.client = Some((client, Instant::now()));
+        }
+        Ok(None)
+    }
+
+    fn report_lost(&self) {
+        self.context.report_lost(&self.peer, self.queue(), &self.peer.pipeline_counters);
+    }
+}
+
+fn encoder<M>(context: &TaskContext<M>, peer: &Peer, url: &PeerUrl) -> Encoder {
+    let head = message_head(&context.identity, peer.id, url);
+    Encoder::Request(RequestEncoder::new(context.config.codec.clone(), head))
+}
+
+fn poll_received(
+    client: &mut HttpClient,
+    cx: &mut Context<'_>,
+) -> Poll<Result<(), ConnectionError>> {
+    client.received.reserve(1 << 10);
+    pin!(client.socket.read_buf(&mut client.received)).poll(cx).map(|read| match read {
+        Ok(0) => Err(ConnectionError::HeadTruncated),
+        Ok(_) => Ok(()),
+        Err(error) => Err(ConnectionError::Io(error)),
+    })
+}
+
+impl<M: TransportMessage> Drop for Attached<M> {
+    fn drop(&mut self) {
+        let unanswered = self.batch.take();
+        self.queue().end(self.number, unanswered);
+        self.report_lost();
+    }
+}

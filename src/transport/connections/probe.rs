@@ -1,0 +1,130 @@
+//! The prober: asks a peer for its time, to measure the round trip and the difference between the clocks.
+//!
+//! `peer_status.rs` tells whether the connections to a peer work.
+//!
+//! Source: etcd 3.7.4, `rafthttp/probing_status.go:33-98`.
+//!
+//! Differences: the round trip is measured on a connection that stays
+//! open, so it includes no dialing. The average starts with the first measurement, not with 0. A clock that is
+//! behind is reported too.
+
+use super::context::TaskContext;
+use crate::transport::net::client::HttpClient;
+use crate::transport::peer::Peer;
+use crate::transport::protocol::request::{check_probe_response, probe_request};
+use crate::transport::report::measurements::Measurement;
+use crate::transport::{ConnectionError, Event, PeerUrl, TransportMessage};
+use jiff::{SignedDuration, Timestamp};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::AsyncReadExt;
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+
+/// A larger difference between two clocks is reported, as in etcd.
+const CLOCKS_DIFFER_MAX: Duration = Duration::from_secs(1);
+
+/// Probes one peer.
+pub(crate) struct Prober<M> {
+    context: Arc<TaskContext<M>>,
+    peer: Arc<Peer>,
+    /// The connection of the last probe, and its address.
+    connection: Option<(PeerUrl, HttpClient)>,
+    has_reported_clock: bool,
+}
+
+impl<M: TransportMessage> Prober<M> {
+    pub(crate) fn new(context: Arc<TaskContext<M>>, peer: Arc<Peer>) -> Self {
+        Self { context, peer, connection: None, has_reported_clock: false }
+    }
+
+    /// Probes the peer until the task is aborted.
+    pub(crate) async fn run(mut self) {
+        let timeouts = self.context.config.timeouts;
+        while !timeouts.probe.is_zero() {
+            self.wait_until(Instant::now() + timeouts.probe).await;
+            let Some(url) = self.peer.urls().current() else {
+                continue;
+            };
+            let peer = self.peer.clone();
+            let probe = peer.while_at(&url, timeout(timeouts.head, self.probe(&url)));
+            let Ok(probe) = probe.await else {
+                continue;
+            };
+            match probe.unwrap_or(Err(ConnectionError::DialTimeout(timeouts.head))) {
+                Ok(measurement) => self.succeeded(measurement),
+                Err(error) => self.failed(&url, &error),
+            }
+        }
+    }
+
+    /// Waits, and notices if the peer closes the connection. Nothing else can arrive on it.
+    async fn wait_until(&mut self, next: Instant) {
+        if let Some((_, client)) = &mut self.connection
+            && timeout_at(next, client.socket.read_u8()).await.is_ok()
+        {
+            self.connection = None;
+        }
+        sleep_until(next).await;
+    }
+
+    async fn probe(&mut self, url: &PeerUrl) -> Result<Measurement, ConnectionError> {
+        // The peer may close the old connection at the same moment. Then a new one decides.
+        if let Some((to, client)) = self.connection.take()
+            && to == *url
+            && !client.is_outdated()
+            && let Ok(measurement) = self.request(url, client).await
+        {
+            return Ok(measurement);
+        }
+        let client = HttpClient::dial(&self.context, &self.peer, url).await?;
+        self.request(url, client).await
+    }
+
+    async fn request(
+        &mut self,
+        url: &PeerUrl,
+        mut client: HttpClient,
+    ) -> Result<Measurement, ConnectionError> {
+        let config = &self.context.config;
+        let within = config.timeouts.head;
+        let start = Instant::now();
+        let head = client.get(&probe_request(url), &config.head, within).await?;
+        let (text, is_complete) = client.text(&head, within).await;
+        let (round_trip, now) = (start.elapsed(), Timestamp::now());
+        let peer_time = check_probe_response(head.status, &text)?;
+        if is_complete && head.keeps_alive() {
+            self.connection = Some((url.clone(), client));
+        }
+        // The peer read its clock about half a round trip ago.
+        let half = SignedDuration::try_from(round_trip / 2).unwrap_or_default();
+        let clock_ahead = now.duration_until(peer_time).saturating_add(half);
+        Ok(Measurement { round_trip, clock_ahead })
+    }
+
+    fn succeeded(&mut self, measurement: Measurement) {
+        let (context, peer) = (&self.context, &self.peer);
+        let clock_ahead = measurement.clock_ahead;
+        // The peer may have read its clock at any time of the round trip.
+        let uncertainty = measurement.round_trip / 2;
+        if peer.probes.add(Ok(measurement)).is_failing {
+            context.emit(&Event::Healthy { peer: peer.id });
+        }
+        let differs = clock_ahead.unsigned_abs() > CLOCKS_DIFFER_MAX + uncertainty;
+        if differs && !self.has_reported_clock {
+            context.emit(&Event::ClocksDiffer {
+                peer: peer.id,
+                ahead_us: peer.probes.stats().clock_ahead_us,
+            });
+        }
+        self.has_reported_clock = differs;
+    }
+
+    fn failed(&self, url: &PeerUrl, error: &ConnectionError) {
+        let (context, peer) = (&self.context, &self.peer);
+        peer.failed(error);
+        peer.urls().failed(url);
+        if !peer.probes.add(Err(error)).is_failing {
+            context.emit(&Event::Unhealthy { peer: peer.id, error });
+        }
+    }
+}

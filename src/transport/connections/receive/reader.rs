@@ -1,0 +1,226 @@
+//! The task that receives one stream from one peer. It dials, delivers messages, and reconnects.
+//!
+//! `connect.rs` makes the request, and `delivery.rs` reads the open stream.
+//!
+//! Source: etcd 3.7.4, `rafthttp/stream.go:395-468` (`streamReader.run`).
+
+#[cfg(not(feature = "etcd-2"))]
+use super::connect::connect;
+use super::connect::{Connected, connect_duplex};
+use super::delivery::Delivery;
+#[cfg(feature = "etcd-2")]
+use super::etcd_2::{self, connect};
+#[cfg(feature = "compression")]
+use super::unpacking::Unpacking;
+use super::upgrade::Upgrade;
+use crate::transport::connections::context::{OpenStream, TaskContext};
+use crate::transport::net::first::{First, first};
+use crate::transport::net::proxy::Way;
+use crate::transport::net::socket::grow_receive_buffer;
+use crate::transport::peer::Peer;
+use crate::transport::peer::failures::{Failures, is_refusal};
+use crate::transport::send::{Carriage, Encoder, StreamWriter};
+use crate::transport::{ConnectionError, Direction, Event, PeerUrl, StreamKind, TransportMessage};
+use rustc_hash::FxBuildHasher;
+use std::future::poll_fn;
+use std::hash::BuildHasher;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+
+/// How many bytes of appends the system receives while the reader's thread is blocked, for example in an fsync.
+///
+/// Otherwise they would cross the link only afterwards. A link of 10 Mbit/s carries this much within the read timeout.
+const UNREAD_APPEND_BYTES: usize = 6 << 20;
+
+/// Receives one stream from one peer.
+pub(crate) struct StreamReader<M> {
+    pub(crate) context: Arc<TaskContext<M>>,
+    pub(crate) peer: Arc<Peer>,
+    pub(crate) kind: StreamKind,
+}
+
+impl<M: TransportMessage> StreamReader<M> {
+    /// Dials, delivers messages and reconnects, until the task is aborted or the peer is closed.
+    pub(crate) async fn run(self) {
+        let redial = self.context.config.redial;
+        let mut wait = Duration::ZERO;
+        let mut failures = Failures::default();
+        // Whether the last failure was reported without a warning.
+        let mut owes_warning = false;
+        // The address of the last stream, until the peer is reported as gone.
+        let mut last_url = None;
+        let codec = self.context.identity.codec(self.kind);
+        let mut upgrade = Upgrade::default();
+        let seed = (self.context.config.id, self.peer.id, self.kind);
+        let mut jitter = fastrand::Rng::with_seed(FxBuildHasher.hash_one(seed));
+        loop {
+            let url = self.peer.urls().current();
+            let connected = match &url {
+                Some(url) => {
+                    let connecting = connect(&self.context, &self.peer, codec, url, &mut upgrade);
+                    self.peer.while_at(url, connecting).await.and_then(|connected| connected)
+                }
+                None => Err(ConnectionError::NoUrl),
+            };
+            match connected {
+                Ok(stream) => {
+                    failures = Failures::default();
+                    let start = Instant::now();
+                    let is_direct = stream.is_direct;
+                    self.deliver_and_upgrade(stream, url.as_slice(), &mut upgrade).await;
+                    if self.peer.is_closed() {
+                        return;
+                    }
+                    if start.elapsed() >= redial.wait_max || self.peer.has_left(url.as_slice()) {
+                        wait = Duration::ZERO;
+                    }
+                    // Refused direct dials are normal for a peer behind a proxy.
+                    last_url = url.filter(|_| is_direct);
+                }
+                Err(ConnectionError::Moved) => wait = Duration::ZERO,
+                Err(error) => {
+                    self.peer.failed(&error);
+                    if let Some(url) = &url {
+                        self.peer.urls().failed(url);
+                    }
+                    if is_refusal(&error) && last_url == url && last_url.take().is_some() {
+                        self.context.emit(&Event::Gone { peer: self.peer.id });
+                    }
+                    // The peer may come back on the old network. It hears nothing from this member until a dial shows that.
+                    if is_refusal(&error) && self.peer.verdict.is_old() == Some(false) {
+                        wait = wait.min(redial.wait_min);
+                    }
+                    let event =
+                        Event::Failed { peer: self.peer.id, kind: self.kind, error: &error };
+                    let is_usual = self.context.is_usual(&event);
+                    if failures.is_new(url, &error) {
+                        self.context.emit(&event);
+                    } else if owes_warning && !is_usual {
+                        self.context.log(&event);
+                    }
+                    owes_warning = is_usual;
+                }
+            }
+            if !wait.is_zero() {
+                let wait = wait.mul_f64(0.5 + 0.5 * jitter.f64());
+                // A new address ends the wait.
+                let _ = timeout(wait, self.peer.urls_updated()).await;
+            }
+            wait = wait.saturating_mul(2).clamp(redial.wait_min, redial.wait_max);
+        }
+    }
+
+    /// Delivers the messages of a stream, and those of the duplex stream that may replace it.
+    async fn deliver_and_upgrade(
+        &self,
+        mut stream: Connected,
+        at: &[PeerUrl],
+        upgrade: &mut Upgrade,
+    ) {
+        if let (true, [url]) = (stream.may_upgrade, at) {
+            let codec = stream.codec;
+            let open_duplex = || connect_duplex(&self.context, &self.peer, codec, url);
+            match Box::pin(upgrade.retry_during(self.deliver(stream, at), open_duplex)).await {
+                Some(duplex) => stream = duplex,
+                None => return,
+            }
+        }
+        let (start, is_duplex) = (Instant::now(), stream.is_duplex);
+        self.deliver(stream, at).await;
+        if is_duplex {
+            // If a proxy passes no data, the stream ends after one read timeout. That must count as a short stream.
+            upgrade.duplex_ended(start.elapsed() < self.context.config.timeouts.read * 2);
+        }
+    }
+
+    /// Delivers the messages of an open stream until it ends, or the peer leaves the address `at`.
+    async fn deliver(&self, stream: Connected, at: &[PeerUrl]) {
+        let Self { context, peer, kind } = self;
+        let (connection, _open) = peer.counters(*kind).open_incoming();
+        // This is dropped after `open`, so the lost answers are reported after the end of the stream.
+        let _losses = stream.is_duplex.then(|| LostAnswers(self));
+        let mut open = OpenStream::new(context, peer, *kind, Direction::Incoming, connection);
+        #[cfg(feature = "etcd-2")]
+        let codec = stream.codec;
+        let (way, received) = (stream.way.clone(), peer.counters(*kind).received_count());
+        let proxy = way.as_ref().filter(|_| !stream.is_direct);
+        let delivery = async {
+            let reading = pin!(self.read(stream));
+            let Some(proxy) = proxy else { return reading.await };
+            match first(reading, proxy.outdated()).await {
+                First::Left(error) => error,
+                First::Right(()) => ConnectionError::Replaced,
+            }
+        };
+        #[cfg(feature = "etcd-2")]
+        let delivery = etcd_2::deliver(peer, codec, delivery);
+        let moved = |peer: &Peer| peer.has_left(at).then_some(ConnectionError::Moved);
+        let (Ok(error) | Err(error)) = peer.unless(moved, delivery).await;
+        // A proxy may pass the head of a stream on, and then hold its body back or close it.
+        let was_useless = proxy.is_some() && peer.counters(*kind).received_count() == received;
+        if was_useless || matches!(error, ConnectionError::ReadTimeout(_)) {
+            way.iter().for_each(Way::failed);
+        }
+        open.error = error;
+        if let ConnectionError::Decode(_) | ConnectionError::InvalidCompression(_) = open.error {
+            peer.counters(*kind).rejected();
+        }
+    }
+
+    /// Reads a stream. On a duplex connection it also writes the answers.
+    async fn read(&self, stream: Connected) -> ConnectionError {
+        let Self { context, peer, .. } = self;
+        let Connected { codec, mut socket, body, received, is_duplex, .. } = stream;
+        if self.kind == StreamKind::MsgApp {
+            grow_receive_buffer(&socket, UNREAD_APPEND_BYTES);
+        }
+        let config = &context.config;
+        let plain =
+            |body, early| Delivery::new(context, peer, codec, body, config.pool.clone(), early);
+        #[cfg(feature = "compression")]
+        let mut delivery = if stream.is_packed {
+            let unpacking = match Unpacking::new(body, &received, &config.pool).await {
+                Ok(unpacking) => unpacking,
+                Err(error) => return error.into(),
+            };
+            peer.counters(self.kind).read(received.len());
+            plain(crate::http::Body::until_close(), bytes::Bytes::new()).behind(unpacking)
+        } else {
+            plain(body, received)
+        };
+        #[cfg(not(feature = "compression"))]
+        let mut delivery = plain(body, received);
+        if !is_duplex {
+            return poll_fn(|cx| delivery.poll(&mut socket, cx)).await;
+        }
+        let kind = StreamKind::Message;
+        let on_written = |messages| context.emit(&Event::Written { peer: peer.id, kind, messages });
+        let encoder = Encoder::stream(context.identity.codec(kind), config.codec.clone());
+        let (queue, counters, timeouts) = (&peer.answers, peer.counters(kind), &config.timeouts);
+        let carriage = Carriage::Answers;
+        let writer = StreamWriter::attach(
+            &socket,
+            queue,
+            encoder,
+            counters,
+            timeouts,
+            carriage,
+            false,
+            &on_written,
+        );
+        let Some(mut writer) = writer else { return ConnectionError::Stopped };
+        writer.run(&mut socket, |socket, cx| delivery.poll(socket, cx)).await
+    }
+}
+
+/// Reports the answers that a duplex connection has not written. It does so on drop, because the task may be aborted.
+struct LostAnswers<'a, M: 'static>(&'a StreamReader<M>);
+
+impl<M: 'static> Drop for LostAnswers<'_, M> {
+    fn drop(&mut self) {
+        let StreamReader { context, peer, .. } = self.0;
+        context.report_lost(peer, &peer.answers, peer.counters(StreamKind::Message));
+    }
+}

@@ -1,0 +1,88 @@
+//! Remotes: members that send requests to this member before it knows them.
+//!
+//! A new member may be added to the cluster while this one lags behind. This member must still answer it, to
+//! catch up or to elect a leader. So it takes the addresses from the headers of the request.
+//!
+//! `peers.rs` stores the remotes, and limits their number.
+//!
+//! Source: etcd 3.7.4, `rafthttp/util.go:199-205` (`addRemoteFromRequest`) and `transport.go:263-294` (`AddRemote`).
+//! etcd keeps all remotes until it stops, and panics at an invalid address.
+
+use super::context::TaskContext;
+use crate::MemberId;
+use crate::http::Headers;
+use crate::transport::PeerUrl;
+use crate::transport::peer::peers::Peers;
+use crate::transport::protocol::identity::{PEER_URLS, SERVER_FROM};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// A learned remote is removed once it has accepted no message for this long.
+const UNUSED: Duration = Duration::from_secs(60);
+
+/// How many addresses a request may announce. A member has one for each network, and each may cost a dial.
+const URLS_MAX: usize = 16;
+
+/// Removes the learned remotes that are not used.
+pub(crate) async fn remove_unused_remotes(peers: Arc<Peers>) {
+    loop {
+        sleep(UNUSED).await;
+        peers.remove_unused_remotes();
+    }
+}
+
+impl<M: 'static> TaskContext<M> {
+    /// Adds the sender of a valid request as a remote, unless this member knows it.
+    pub(crate) fn learn_sender(&self, from: MemberId, headers: &Headers) {
+        if from.0 == 0 || from == self.config.id || self.peers.receiver(from).is_some() {
+            return;
+        }
+        if let Some(urls) =
+            announced_urls(headers).filter(|_| self.identity.has_dialect_of(headers))
+        {
+            self.peers.learn_remote(from, &urls, &self.config);
+            // The handler may answer the request before any other task runs.
+            self.peers.receiver(from).into_iter().for_each(&self.starter.writers);
+        }
+    }
+}
+
+/// Returns the id in the header of a request.
+pub(crate) fn sender(headers: &Headers) -> Option<MemberId> {
+    std::str::from_utf8(headers.get(SERVER_FROM)?).ok()?.parse().ok()
+}
+
+/// Returns the addresses that the sender of a request or a response names as its own.
+pub(crate) fn announced_urls(headers: &Headers) -> Option<Vec<PeerUrl>> {
+    headers.get(PEER_URLS).and_then(parse_urls)
+}
+
+/// Returns the addresses in a header, or `None` if there are none, too many or an invalid one.
+fn parse_urls(text: &[u8]) -> Option<Vec<PeerUrl>> {
+    let urls = std::str::from_utf8(text).ok()?.split(',').take(URLS_MAX + 1);
+    let urls: Vec<PeerUrl> = urls.map(|url| url.trim().parse().ok()).collect::<Option<_>>()?;
+    // A stranger must not lead this member to any socket of its machine. etcd dials no path either.
+    let has_path = urls.iter().any(|url| url.authority().contains('/'));
+    (urls.len() <= URLS_MAX && !has_path).then_some(urls)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ignores_invalid_addresses() {
+        let parsed = parse_urls(b"http://b:1, http://a:2").unwrap();
+        assert_eq!(
+            parsed.iter().map(ToString::to_string).collect::<Vec<_>>(),
+            ["http://b:1", "http://a:2"]
+        );
+        for text in ["", ",", "http://a:1,", "http://a", "unix:///a", "http://a:1,b", "\u{fc}"] {
+            assert_eq!(parse_urls(text.as_bytes()), None, "{text}");
+        }
+        let urls = |count| vec!["http://a:1"; count].join(",");
+        assert_eq!(parse_urls(urls(URLS_MAX).as_bytes()).unwrap().len(), URLS_MAX);
+        assert_eq!(parse_urls(urls(URLS_MAX + 1).as_bytes()), None);
+    }
+}

@@ -1,0 +1,325 @@
+//! Sends a snapshot as one request, as etcd does.
+//!
+//! ```text
+//! POST /raft/snapshot     head
+//! u64 length | MsgSnap    the first chunk
+//! database                one chunk if its length is known, and else one for each piece
+//! last chunk              only if the body was complete
+//! ```
+//!
+//! In this example of the chunks, member 1 sends the database `db` at index 9 of term 3 to member 2:
+//!
+//! ```hex
+//! 3138 0d0a 0000000000000010 0807 1002 1801 2003 4a06 1204 1009 1803 0d0a
+//! 32   0d0a 6462 0d0a
+//! 30   0d0a 0d0a
+//! ```
+//!
+//! A broken connection loses the snapshot. Only `parts.rs` can continue.
+//!
+//! Source: etcd 3.7.4, `rafthttp/snapshot_sender.go:67-199`. etcd sends the database in chunks of 32 KiB.
+
+use super::pieces::{Pieces, Unread};
+use super::{Pacer, Target};
+use crate::buf::WriteQueue;
+use crate::http::{CHUNK_END, LAST_CHUNK};
+use crate::transport::handler::snapshot_body::{SnapshotBody, Source};
+use crate::transport::net::client::HttpClient;
+use crate::transport::net::progress::ProgressTimeout;
+use crate::transport::protocol::request::{check_post_response, snapshot_head};
+use crate::transport::{ConnectionError, PeerUrl, TransportMessage};
+use bytes::Buf;
+use std::fs::File;
+use std::future::{Future, poll_fn};
+use std::io::Read;
+use std::pin::pin;
+use std::task::{Context, Poll};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::timeout;
+#[cfg(any(target_os = "linux", target_os = "android"))]
+use {
+    super::pieces::failed_task,
+    crate::transport::BoxSocket,
+    nix::{
+        errno::Errno,
+        poll::{PollFd, PollFlags, poll},
+    },
+    socket2::SockRef,
+    std::io::{self, Seek, SeekFrom},
+    std::{num::NonZeroUsize, ops::Range, os::fd::AsFd, time::Duration},
+    tokio::sync::oneshot::{self, error::TryRecvError},
+    tokio::task::spawn_blocking,
+};
+
+/// How much of a file one system call sends.
+#[cfg(any(target_os = "linux", target_os = "android"))]
+const SENDFILE_BYTES: usize = 4 << 20;
+
+/// How often the thread that sends a file checks whether the request was canceled, if the socket is full.
+#[cfg(any(target_os = "linux", target_os = "android"))]
+const CANCEL_CHECK_MS: u8 = 100;
+
+/// Sends the request, and checks the response. Returns the length of the database.
+pub(super) async fn send<M: TransportMessage>(
+    target: &Target<'_, M>,
+    url: &PeerUrl,
+    envelope: WriteQueue,
+    body: SnapshotBody,
+) -> Result<u64, ConnectionError> {
+    let Target { context, peer, group } = *target;
+    let config = &context.config;
+    let client = HttpClient::dial(context, peer, url).await?;
+    let progress = ProgressTimeout::new(config.timeouts.write);
+    let uses_threads = config.snapshot_limits.uses_threads;
+    let mut request = RequestWriter { client, progress, pacer: &context.pacer, uses_threads };
+    let head = snapshot_head(&context.identity, (peer.id, group), url);
+    let written = request.write_all(&head, envelope, body).await;
+    // A proxy may pass streams, and cut large requests.
+    if let Err(ConnectionError::Io(_) | ConnectionError::WriteTimeout(_)) = written {
+        request.client.failed();
+    }
+    // The peer may refuse the request early, and then closes the connection.
+    let within = match &written {
+        Ok(_) => config.timeouts.snapshot,
+        Err(ConnectionError::UnexpectedBytes | ConnectionError::Io(_)) => config.timeouts.head,
+        Err(_) => return written,
+    };
+    let client = &mut request.client;
+    match timeout(within, client.response(&config.head)).await {
+        Ok(Ok(head)) => {
+            let (text, _) = client.text(&head, config.timeouts.head).await;
+            check_post_response(&head, &text, &context.identity)?;
+            written
+        }
+        Ok(Err(error)) => written.and(Err(error)),
+        Err(_) => written.and(Err(ConnectionError::ReadTimeout(within))),
+    }
+}
+
+/// Writes one request.
+struct RequestWriter<'a> {
+    client: HttpClient,
+    progress: ProgressTimeout,
+    pacer: &'a Pacer,
+    uses_threads: bool,
+}
+
+impl RequestWriter<'_> {
+    /// Returns the length of the database.
+    async fn write_all(
+        &mut self,
+        head: &[u8],
+        mut envelope: WriteQueue,
+        body: SnapshotBody,
+    ) -> Result<u64, ConnectionError> {
+        let mut start = self.client.addressed(head).into_owned();
+        start.extend(format!("{:x}\r\n", envelope.len()).into_bytes());
+        self.write(&mut &start[..]).await?;
+        while !envelope.is_empty() {
+            let len = envelope.len().min(self.pacer.piece_bytes());
+            self.write_paced(&mut (&mut envelope).take(len)).await?;
+        }
+        self.write(&mut &*CHUNK_END).await?;
+        // An empty chunk would end the body.
+        let chunk_bytes = body.bytes.filter(|bytes| *bytes > 0);
+        if let Some(bytes) = chunk_bytes {
+            self.write(&mut format!("{bytes:x}\r\n").as_bytes()).await?;
+        }
+        let bytes = match (body.source, body.bytes) {
+            (Source::File(file), Some(bytes))
+                if self.uses_threads && self.pacer.rate().is_none() =>
+            {
+                self.write_file(file, bytes).await.map(|()| bytes)?
+            }
+            (source, bytes) => self.write_from(source.into_reader(), bytes).await?,
+        };
+        if chunk_bytes.is_some() {
+            self.write(&mut &*CHUNK_END).await?;
+        }
+        self.write(&mut &*LAST_CHUNK).await?;
+        self.client.socket.flush().await.map_err(ConnectionError::Io)?;
+        Ok(bytes)
+    }
+
+    /// Writes a file. A TCP socket takes it from the page cache, without a copy in this process.
+    #[cfg_attr(
+        not(any(target_os = "linux", target_os = "android")),
+        expect(unused_mut, reason = "only sendfile changes them")
+    )]
+    async fn write_file(&mut self, mut file: File, mut left: u64) -> Result<(), ConnectionError> {
+        #[cfg(any(target_os = "linux", target_os = "android"))]
+        if (*self.client.socket).as_tcp().is_some() {
+            let start = file.stream_position().map_err(ConnectionError::Snapshot)?;
+            let placeholder: BoxSocket = Box::new(tokio::io::empty());
+            let socket = std::mem::replace(&mut self.client.socket, placeholder);
+            // Dropped when this task ends, so that the thread stops.
+            let (_waiting, canceled) = oneshot::channel();
+            let timeout = self.progress.timeout();
+            let sending = spawn_blocking(move || {
+                let sent = send_file(&socket, &file, start..start + left, timeout, canceled);
+                (socket, file, sent)
+            });
+            let sent;
+            (self.client.socket, file, sent) = sending.await.map_err(failed_task)?;
+            let sent = sent.map_err(|error| match error.kind() {
+                io::ErrorKind::TimedOut => ConnectionError::WriteTimeout(timeout),
+                _ => ConnectionError::Io(error),
+            })?;
+            self.progress.progress();
+            left -= sent;
+            file.seek(SeekFrom::Start(start + sent)).map_err(ConnectionError::Snapshot)?;
+        }
+        // If the file was too short or the peer has answered early, this notices it.
+        self.write_from(Box::new(file), Some(left)).await.map(drop)
+    }
+
+    /// Writes what `reader` returns, and returns the length. If `left` is not known, each piece is a chunk.
+    async fn write_from(
+        &mut self,
+        reader: Box<dyn Read + Send>,
+        left: Option<u64>,
+    ) -> Result<u64, ConnectionError> {
+        let piece_bytes = self.pacer.piece_bytes();
+        let unread = Unread { reader, left, checksum: None, piece_bytes };
+        let mut pieces = Pieces::new(unread, self.uses_threads);
+        let mut written = 0;
+        loop {
+            let piece = poll_fn(|cx| match pieces.poll_next(cx) {
+                Poll::Pending => self.poll_stopped(cx).map(Err),
+                read => read,
+            });
+            let piece = piece.await?.bytes;
+            let (size, end) = match (piece.len(), left) {
+                (0, _) => return Ok(written),
+                (len, None) => (format!("{len:x}\r\n"), CHUNK_END),
+                (_, Some(_)) => (String::new(), &[][..]),
+            };
+            self.write_paced(&mut Buf::chain(Buf::chain(size.as_bytes(), &piece[..]), end)).await?;
+            written += piece.len() as u64;
+            pieces.spare = piece;
+        }
+    }
+
+    async fn write_paced(&mut self, bytes: &mut impl Buf) -> Result<(), ConnectionError> {
+        self.pacer.admit(bytes.remaining()).await;
+        self.progress.progress();
+        self.write(bytes).await
+    }
+
+    async fn write(&mut self, bytes: &mut impl Buf) -> Result<(), ConnectionError> {
+        while bytes.has_remaining() {
+            poll_fn(|cx| match pin!(self.client.socket.write_buf(bytes)).poll(cx) {
+                Poll::Ready(Ok(0)) => Poll::Ready(Err(ConnectionError::HeadTruncated)),
+                Poll::Ready(written) => Poll::Ready(written.map_err(ConnectionError::Io)),
+                Poll::Pending => self.poll_stopped(cx).map(Err),
+            })
+            .await?;
+            self.progress.progress();
+        }
+        Ok(())
+    }
+
+    /// Resolves if the request must end before it is complete.
+    fn poll_stopped(&mut self, cx: &mut Context<'_>) -> Poll<ConnectionError> {
+        if let Poll::Ready(timeout) = self.progress.poll_expired(cx) {
+            return Poll::Ready(ConnectionError::WriteTimeout(timeout));
+        }
+        let HttpClient { socket, received, .. } = &mut self.client;
+        pin!(socket.read_buf(received)).poll(cx).map(|read| match read {
+            Ok(0) => ConnectionError::HeadTruncated,
+            Ok(_) => ConnectionError::UnexpectedBytes,
+            Err(error) => ConnectionError::Io(error),
+        })
+    }
+}
+
+/// Passes a part of a file to a TCP socket, and returns how many bytes it took.
+///
+/// It ends early if the file does, if the system refuses `sendfile`, if the peer sends something, or if the request is
+/// canceled. One thread does all of this, because passing the work between threads cost more than sending.
+#[cfg(any(target_os = "linux", target_os = "android"))]
+fn send_file(
+    socket: &BoxSocket,
+    file: &File,
+    Range { start, end }: Range<u64>,
+    timeout: Duration,
+    mut canceled: oneshot::Receiver<()>,
+) -> io::Result<u64> {
+    use io::ErrorKind::{InvalidInput, PermissionDenied, Unsupported};
+    let tcp = (**socket).as_tcp().ok_or(Unsupported)?;
+    let mut offset = start;
+    let mut waited = Duration::ZERO;
+    while offset < end && canceled.try_recv() == Err(TryRecvError::Empty) {
+        let len = usize::try_from(end - offset).unwrap_or(usize::MAX).min(SENDFILE_BYTES);
+        let at = usize::try_from(offset).map_err(|_| io::ErrorKind::FileTooLarge)?;
+        match SockRef::from(tcp).sendfile(file, at, NonZeroUsize::new(len)) {
+            Ok(0) => break,
+            Ok(sent) => {
+                offset += sent as u64;
+                waited = Duration::ZERO;
+            }
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                let mut polled = [PollFd::new(tcp.as_fd(), PollFlags::POLLIN | PollFlags::POLLOUT)];
+                let ready = match poll(&mut polled, CANCEL_CHECK_MS) {
+                    Err(Errno::EINTR) => continue,
+                    ready => ready?,
+                };
+                if ready == 0 {
+                    waited += Duration::from_millis(CANCEL_CHECK_MS.into());
+                    if waited >= timeout {
+                        return Err(io::ErrorKind::TimedOut.into());
+                    }
+                } else if polled[0].revents().is_some_and(|it| it.contains(PollFlags::POLLIN)) {
+                    break;
+                }
+            }
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            // The kernel, the file system or a seccomp filter refuses the call.
+            Err(error) if matches!(error.kind(), Unsupported | PermissionDenied | InvalidInput) => {
+                break;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(offset - start)
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+    use crate::MemberId;
+    use crate::codec::{CodecConfig, message::Encoder};
+    use crate::raftpb::{Dialect, Message, MessageType, Snapshot, SnapshotMetadata};
+    use tokio::net::{TcpListener, TcpStream};
+
+    #[tokio::test]
+    async fn leaves_the_file_to_the_caller_if_the_system_refuses_sendfile() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (socket, (_waiting, canceled)) = (Box::new(socket) as BoxSocket, oneshot::channel());
+        // Every kernel refuses a directory.
+        let file = File::open("/").unwrap();
+        assert_eq!(send_file(&socket, &file, 0..10, Duration::MAX, canceled).unwrap(), 0);
+    }
+
+    #[tokio::test]
+    async fn writes_the_example() {
+        let metadata = SnapshotMetadata { index: 9, term: 3, ..SnapshotMetadata::default() };
+        let snapshot = Some(Box::new(Snapshot { data: None, metadata }));
+        let (message_type, from, to) = (MessageType::SNAP, MemberId(1), MemberId(2));
+        let message = Message { message_type, from, to, term: 3, snapshot, ..Message::default() };
+        let config = CodecConfig { dialect: Dialect::V3_7, ..CodecConfig::default() };
+        let mut envelope = WriteQueue::new();
+        Encoder::new(config).encode(&message, &mut envelope).unwrap();
+
+        let (socket, mut peer) = tokio::io::duplex(1 << 10);
+        let (client, pacer) = (HttpClient::new(Box::new(socket)), Pacer::new(None));
+        let progress = ProgressTimeout::new(Duration::from_secs(60));
+        let mut request = RequestWriter { client, progress, pacer: &pacer, uses_threads: false };
+        request.write_all(b"", envelope, SnapshotBody::new(&b"db"[..], 2)).await.unwrap();
+        drop(request);
+        let mut chunks = Vec::new();
+        peer.read_to_end(&mut chunks).await.unwrap();
+        assert_eq!(chunks, crate::hex_example(include_str!("whole.rs")));
+    }
+}

@@ -1,0 +1,74 @@
+//! The database that is sent with a `MsgSnap`.
+//!
+//! The transport does not look into it. `send/snapshot` reads and sends it.
+
+use std::fmt;
+use std::fs::File;
+use std::io::{self, Read, Seek};
+
+/// The database that [`send_snapshot`](crate::transport::Transport::send_snapshot) sends after the `MsgSnap`.
+pub struct SnapshotBody {
+    pub(crate) source: Source,
+    /// The exact length, if it is known.
+    pub(crate) bytes: Option<u64>,
+}
+
+pub(crate) enum Source {
+    /// The kernel can send a file without copying it to this process.
+    File(File),
+    Reader(Box<dyn Read + Send>),
+}
+
+impl Source {
+    pub(crate) fn into_reader(self) -> Box<dyn Read + Send> {
+        match self {
+            Self::File(file) => Box::new(file),
+            Self::Reader(reader) => reader,
+        }
+    }
+}
+
+impl SnapshotBody {
+    /// Sends what `reader` returns, which must be exactly `bytes` long.
+    ///
+    /// If the reader fails or returns more or fewer bytes, the snapshot is lost and the peer discards it. The
+    /// reader runs on its own thread and may block, unless [`uses_threads`](crate::transport::SnapshotLimits::uses_threads) is off.
+    pub fn new(reader: impl Read + Send + 'static, bytes: u64) -> Self {
+        Self { source: Source::Reader(Box::new(reader)), bytes: Some(bytes) }
+    }
+
+    /// Sends what `reader` returns until its end, for a body whose length is not known in advance.
+    ///
+    /// A reader that cannot finish must return an error. Otherwise the peer takes the part for the whole. Any reader must
+    /// return 256 KiB within the [write timeout](crate::transport::Timeouts::write), or the snapshot is lost.
+    pub fn until_end(reader: impl Read + Send + 'static) -> Self {
+        Self { source: Source::Reader(Box::new(reader)), bytes: None }
+    }
+
+    /// Sends no database, because the message contains the whole snapshot.
+    #[must_use]
+    pub fn empty() -> Self {
+        Self::new(io::empty(), 0)
+    }
+
+    /// Sends a file from its current position to its end.
+    ///
+    /// Over TCP the kernel copies it to the socket, unless the snapshot has a [rate](crate::transport::SnapshotLimits::bytes_per_second)
+    /// or is sent [in parts](crate::transport::SnapshotLimits::sends_parts).
+    ///
+    /// The file must not change until the snapshot has its outcome.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the system does not tell the length or the position.
+    pub fn file(mut file: File) -> io::Result<Self> {
+        let bytes = file.metadata()?.len().saturating_sub(file.stream_position()?);
+        Ok(Self { source: Source::File(file), bytes: Some(bytes) })
+    }
+}
+
+impl fmt::Debug for SnapshotBody {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SnapshotBody").field("bytes", &self.bytes).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,205 @@
+//! The HTTP side of a connection that this member dialed.
+//!
+//! `request.rs` builds the requests and interprets the responses. `proxy` chooses the way to the peer.
+
+use super::first::{First, first};
+use super::proxy::Way;
+use super::socket::write_all;
+use crate::http::{Body, HeadLimits, ResponseHead, Step};
+use crate::transport::protocol::identity::CLUSTER_ID;
+use crate::transport::protocol::snapshot_part::SNAPSHOT;
+use crate::transport::{BoxSocket, ConnectionError, Via};
+use bytes::{Buf, BytesMut};
+use std::borrow::Cow;
+use std::time::Duration;
+use tokio::io::AsyncReadExt;
+use tokio::time::timeout;
+
+/// How many interim responses are skipped, as in Go's client.
+const INTERIM_MAX: u32 = 5;
+
+/// How much of an error response's text is read. etcd's errors have one line, but a proxy may send a whole page.
+const ERROR_TEXT_BYTES_MAX: usize = 1 << 10;
+
+/// The first byte that a TLS server sends to a client without TLS.
+const TLS_ALERT: u8 = 21;
+
+/// A dialed connection.
+pub(crate) struct HttpClient {
+    pub(crate) socket: BoxSocket,
+    /// Bytes that were received and not parsed.
+    pub(crate) received: BytesMut,
+    /// The proxy, if the connection has one.
+    pub(crate) via: Option<Via>,
+    /// The way of the connection, if its address has a proxy.
+    pub(crate) way: Option<Way>,
+    /// The header line that each request needs after the proof of a secret.
+    pub(crate) session: Option<String>,
+}
+
+impl HttpClient {
+    pub(crate) fn new(socket: BoxSocket) -> Self {
+        Self {
+            socket,
+            received: BytesMut::with_capacity(1 << 10),
+            via: None,
+            way: None,
+            session: None,
+        }
+    }
+
+    /// Returns the proxy if it reads the requests on this connection.
+    pub(crate) fn forwarder(&self) -> Option<&Via> {
+        self.via.as_ref().filter(|via| via.forwards())
+    }
+
+    /// Whether the connection takes a way that was given up.
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.way.as_ref().is_some_and(Way::is_outdated)
+    }
+
+    /// Reports that the peer has not answered on this connection. See [`Way::failed`].
+    pub(crate) fn failed(&self) {
+        self.way.iter().for_each(Way::failed);
+    }
+
+    /// Returns the head of a request as this connection needs it.
+    pub(crate) fn addressed<'a>(&self, head: &'a [u8]) -> Cow<'a, [u8]> {
+        if let Some(session) = &self.session {
+            let line_end = head.iter().position(|byte| *byte == b'\n').map_or(0, |at| at + 1);
+            let (line, headers) = head.split_at(line_end);
+            return [line, session.as_bytes(), headers].concat().into();
+        }
+        self.forwarder().map_or(Cow::Borrowed(head), |via| via.forwarded(head).into())
+    }
+
+    /// Sends a request without a body, and returns the head of the response.
+    pub(crate) async fn get(
+        &mut self,
+        request: &[u8],
+        limits: &HeadLimits,
+        within: Duration,
+    ) -> Result<ResponseHead, ConnectionError> {
+        let (request, way) = (self.addressed(request), self.way.clone());
+        let exchange = async {
+            write_all(&mut self.socket, &request).await.map_err(ConnectionError::Io)?;
+            self.response(limits).await
+        };
+        let outdated = async {
+            match way {
+                Some(way) => way.outdated().await,
+                None => std::future::pending().await,
+            }
+        };
+        let response = match timeout(within, first(exchange, outdated)).await {
+            Ok(First::Left(response)) => response,
+            Ok(First::Right(())) => Err(ConnectionError::Replaced),
+            Err(_) => Err(ConnectionError::DialTimeout(within)),
+        };
+        response.inspect_err(|_| self.failed())
+    }
+
+    /// Parses the head of the next response. Returns `None` if it is not complete.
+    pub(crate) fn parse_head(
+        &self,
+        limits: &HeadLimits,
+    ) -> Result<Option<(ResponseHead, usize)>, ConnectionError> {
+        let parsed = ResponseHead::parse(&self.received, limits);
+        let parsed = parsed.map_err(|error| match self.received.first() {
+            Some(&TLS_ALERT) => ConnectionError::NeedsTls,
+            _ => ConnectionError::Head(error),
+        })?;
+        // Each refusal by a peer has one of these headers. etcd sends neither for an unknown path.
+        if let Some((head, _)) = &parsed
+            && head.status >= 300
+            && [CLUSTER_ID, SNAPSHOT].iter().all(|name| head.headers.get(name).is_none())
+        {
+            match self.forwarder() {
+                Some(via) => return Err(ConnectionError::Dial(via.refusal(head.status))),
+                None if head.status != 404 => self.failed(),
+                None => {}
+            }
+        }
+        Ok(parsed)
+    }
+
+    /// Reads the head of the next response.
+    pub(crate) async fn response(
+        &mut self,
+        limits: &HeadLimits,
+    ) -> Result<ResponseHead, ConnectionError> {
+        let mut interim = 0;
+        loop {
+            match self.parse_head(limits)? {
+                // Interim responses, such as `100 Continue`, precede the real one.
+                Some((head, len)) if head.is_interim() => {
+                    self.received.advance(len);
+                    interim += 1;
+                    if interim > INTERIM_MAX {
+                        return Err(ConnectionError::status(head.status, &[]));
+                    }
+                    continue;
+                }
+                Some((head, len)) => {
+                    self.received.advance(len);
+                    return Ok(head);
+                }
+                None => {}
+            }
+            let read = self.socket.read_buf(&mut self.received).await;
+            if read.map_err(ConnectionError::Io)? == 0 {
+                return Err(ConnectionError::HeadTruncated);
+            }
+        }
+    }
+
+    /// Reads the body of a response, or its first bytes if it is long. Returns what could be read.
+    ///
+    /// Also returns whether the body was read to its end, so that the connection can be used again.
+    pub(crate) async fn text(&mut self, head: &ResponseHead, within: Duration) -> (Vec<u8>, bool) {
+        let mut text = Vec::new();
+        let Ok(mut body) = head.body("GET") else {
+            return (text, false);
+        };
+        let reading = self.read_text(&mut body, &mut text);
+        let _ = timeout(within, reading).await;
+        // The last read may have gone past the limit.
+        text.truncate(ERROR_TEXT_BYTES_MAX);
+        (text, body.is_over())
+    }
+
+    async fn read_text(&mut self, body: &mut Body, text: &mut Vec<u8>) {
+        while text.len() < ERROR_TEXT_BYTES_MAX {
+            match body.step(&self.received) {
+                Ok(Some(Step::Framing(len))) => self.received.advance(len),
+                Ok(Some(Step::Payload(len))) => text.extend(self.received.split_to(len)),
+                Ok(None) => match self.socket.read_buf(&mut self.received).await {
+                    Ok(1..) => {}
+                    _ => return,
+                },
+                _ => return,
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::AsyncWriteExt;
+
+    #[tokio::test]
+    async fn cuts_a_long_error_text_at_the_limit_however_it_arrives() {
+        let head = b"HTTP/1.1 412 x\r\nContent-Length: 3000\r\n\r\n";
+        let (head, _) = ResponseHead::parse(head, &HeadLimits::default()).unwrap().unwrap();
+        let body = [b'x'; 3000];
+        for arrived in [0, 1000, 1025, 3000] {
+            let (socket, mut server) = tokio::io::duplex(body.len());
+            let mut client = HttpClient::new(Box::new(socket));
+            client.received.extend_from_slice(&body[..arrived]);
+            server.write_all(&body[arrived..]).await.unwrap();
+            let (text, _) = client.text(&head, Duration::from_secs(60)).await;
+            assert_eq!(text.len(), ERROR_TEXT_BYTES_MAX, "{arrived}");
+        }
+    }
+}

@@ -1,0 +1,321 @@
+//! The traits for sockets and for dialing, and the TCP options.
+//!
+//! Listeners are in `accept/listener.rs`, proxies in `proxy`, and the handshake in `crate::tls`.
+
+use crate::transport::PeerUrl;
+#[cfg(any(target_os = "linux", target_os = "android"))]
+use nix::{libc, setsockopt_impl, sockopt_impl, sys::socket::SetSockOpt};
+use socket2::{SockRef, TcpKeepalive};
+use std::any::Any;
+use std::fmt;
+use std::future::Future;
+use std::io;
+use std::pin::Pin;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::net::{TcpStream, lookup_host};
+
+/// A connection that carries a stream. Every asynchronous byte stream implements this trait.
+///
+/// The transport flushes the socket when no more messages wait, and shuts it down when the stream ends
+/// normally. If [`is_write_vectored`](AsyncWrite::is_write_vectored) returns `true`, vectored writes must be
+/// efficient.
+pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin + 'static {
+    /// Returns the TCP socket if this is one.
+    #[doc(hidden)]
+    fn as_tcp(&self) -> Option<&TcpStream>;
+
+    /// Returns the TCP socket that carries this one, which may be below TLS.
+    #[doc(hidden)]
+    fn carrier(&self) -> Option<&TcpStream>;
+
+    /// Returns whether the type of this socket is known to be TLS.
+    #[doc(hidden)]
+    fn has_tls(&self) -> bool {
+        false
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Socket for S {
+    fn as_tcp(&self) -> Option<&TcpStream> {
+        (self as &dyn Any).downcast_ref()
+    }
+
+    fn carrier(&self) -> Option<&TcpStream> {
+        #[cfg(feature = "tls-no-provider")]
+        if let Some(stream) = (self as &dyn Any).downcast_ref::<crate::tls::TlsStream<BoxSocket>>()
+        {
+            return (**stream.get_ref().0).carrier();
+        }
+        if let Some(reader) = (self as &dyn Any).downcast_ref::<BufReader<BoxSocket>>() {
+            return (**reader.get_ref()).carrier();
+        }
+        self.as_tcp()
+    }
+
+    #[cfg(feature = "tls-no-provider")]
+    fn has_tls(&self) -> bool {
+        use tokio_rustls::{TlsStream, client, server};
+        fn is_around<T: 'static>(it: &dyn Any) -> bool {
+            it.is::<TlsStream<T>>()
+                || it.is::<client::TlsStream<T>>()
+                || it.is::<server::TlsStream<T>>()
+        }
+        is_around::<BoxSocket>(self) || is_around::<TcpStream>(self)
+    }
+}
+
+/// What a URL with `https` needs.
+pub(crate) const TLS_SETTING: &str = match cfg!(feature = "tls-no-provider") {
+    true => "TransportConfig::tls",
+    false => "TransportConfig::tls, with raftwire's feature tls or tls-no-provider",
+};
+
+/// Prepares a socket to carry TLS. Without a buffer, rustls reads only 4 KiB with each system call.
+#[cfg(feature = "tls-no-provider")]
+pub(crate) fn below_tls(socket: BoxSocket) -> BoxSocket {
+    Box::new(BufReader::with_capacity(64 << 10, socket))
+}
+
+/// Sets [`SocketOptions::unsent_bytes`].
+pub(crate) fn limit_unsent(socket: &BoxSocket, bytes: u32) {
+    #[cfg(any(target_os = "linux", target_os = "android"))]
+    if let Some(socket) = (**socket).carrier() {
+        // An error only means that heartbeats may be delayed.
+        let _ = SockRef::from(socket).set_tcp_notsent_lowat(bytes);
+    }
+    #[cfg(not(any(target_os = "linux", target_os = "android")))]
+    let _ = (socket, bytes);
+}
+
+/// Delays TCP acknowledgements, so that one of them covers several reads.
+///
+/// Most streams carry data in one direction only. On such a connection Linux sends an acknowledgement with each
+/// read that empties the socket, which costs a packet and the reader's time. After this call it waits for two
+/// full packets or 40 ms. The effect ends when these 40 ms have passed once.
+pub(crate) fn delay_acks(socket: &BoxSocket) {
+    #[cfg(any(target_os = "linux", target_os = "android"))]
+    if let Some(socket) = (**socket).carrier() {
+        // An error only means that reads cost more.
+        let _ = SockRef::from(socket).set_tcp_quickack(false);
+    }
+    #[cfg(not(any(target_os = "linux", target_os = "android")))]
+    let _ = socket;
+}
+
+#[cfg(any(target_os = "linux", target_os = "android"))]
+sockopt_impl!(
+    /// `SO_RCVLOWAT`: how many bytes must have arrived before the system wakes the reader.
+    ReadThreshold,
+    SetOnly,
+    libc::SOL_SOCKET,
+    libc::SO_RCVLOWAT,
+    usize
+);
+
+/// Lets the system wake the reader only after `bytes` have arrived. Does nothing if the socket is not a TCP socket.
+///
+/// The reader is also woken at once if the connection ends, or if more bytes than a new, lower threshold are there.
+pub(crate) fn set_read_threshold(socket: &BoxSocket, bytes: usize) {
+    #[cfg(any(target_os = "linux", target_os = "android"))]
+    if let Some(socket) = (**socket).as_tcp() {
+        // An error only means that the reader is woken more often.
+        let _ = ReadThreshold.set(socket, &bytes);
+    }
+    #[cfg(not(any(target_os = "linux", target_os = "android")))]
+    let _ = (socket, bytes);
+}
+
+/// Lets the system hold `bytes` that the reader has not taken yet, up to half of the limit in `tcp_rmem`.
+///
+/// Linux grows the buffer to fit the read threshold, and does not shrink it afterwards. `SO_RCVBUF` usually allows only
+/// 208 KiB, and would end the automatic growth. If `SO_RCVBUF` is set, this function changes nothing.
+pub(crate) fn grow_receive_buffer(socket: &BoxSocket, bytes: usize) {
+    #[cfg(any(target_os = "linux", target_os = "android"))]
+    if let Some(socket) = (**socket).carrier() {
+        // An error only means that the buffer keeps its size.
+        let _ = ReadThreshold.set(socket, &bytes).and_then(|()| ReadThreshold.set(socket, &1));
+    }
+    #[cfg(not(any(target_os = "linux", target_os = "android")))]
+    let _ = (socket, bytes);
+}
+
+/// A socket of any type.
+pub type BoxSocket = Box<dyn Socket>;
+
+/// A connection attempt.
+pub type DialFuture = Pin<Box<dyn Future<Output = io::Result<BoxSocket>> + Send>>;
+
+/// Connects to peers.
+pub trait Dial: Send + Sync + 'static {
+    /// Connects to `url`. The transport drops the future after
+    /// [`Timeouts::connect`](crate::transport::Timeouts::connect).
+    fn dial(&self, url: &PeerUrl) -> DialFuture;
+}
+
+/// TCP socket options.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SocketOptions {
+    /// `TCP_NODELAY`. On by default. Without it a small batch may wait up to 40 ms for an acknowledgement.
+    pub nodelay: bool,
+    /// `SO_KEEPALIVE`, with this idle time and interval. 30 s by default, as in etcd. It detects a dead host
+    /// on connections without heartbeats.
+    pub keepalive: Option<Duration>,
+    /// `TCP_USER_TIMEOUT`: how long written bytes may stay unacknowledged. 10 s by default. Linux only.
+    ///
+    /// It detects a dead host while the socket still accepts bytes. The write timeout cannot do that.
+    pub user_timeout: Option<Duration>,
+    /// `TCP_NOTSENT_LOWAT`: how many bytes the socket accepts before it can send them. 128 KiB by default.
+    /// Linux only.
+    ///
+    /// Without this limit a heartbeat could wait behind megabytes on a slow link. It applies to `message`
+    /// streams only, because it would halve the throughput of `msgapp` streams.
+    pub unsent_bytes: Option<u32>,
+    /// `SO_SNDBUF`, in bytes. By default the system chooses the size. Linux adapts it to the load.
+    pub send_bytes: Option<usize>,
+    /// `SO_RCVBUF`, in bytes. By default the system chooses the size.
+    pub receive_bytes: Option<usize>,
+}
+
+impl Default for SocketOptions {
+    fn default() -> Self {
+        Self {
+            nodelay: true,
+            keepalive: Some(Duration::from_secs(30)),
+            user_timeout: Some(Duration::from_secs(10)),
+            unsent_bytes: Some(128 << 10),
+            send_bytes: None,
+            receive_bytes: None,
+        }
+    }
+}
+
+impl SocketOptions {
+    /// Sets the options on a socket that the embedder accepted or dialed.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the system refuses an option.
+    pub fn apply(&self, socket: &TcpStream) -> io::Result<()> {
+        let socket = SockRef::from(socket);
+        socket.set_tcp_nodelay(self.nodelay)?;
+        if let Some(idle) = self.keepalive {
+            let keepalive = TcpKeepalive::new().with_time(idle);
+            #[cfg(not(any(target_os = "openbsd", target_os = "haiku")))]
+            let keepalive = keepalive.with_interval(idle);
+            socket.set_tcp_keepalive(&keepalive)?;
+        }
+        #[cfg(any(target_os = "linux", target_os = "android"))]
+        socket.set_tcp_user_timeout(self.user_timeout)?;
+        if let Some(bytes) = self.send_bytes {
+            socket.set_send_buffer_size(bytes)?;
+        }
+        if let Some(bytes) = self.receive_bytes {
+            socket.set_recv_buffer_size(bytes)?;
+        }
+        Ok(())
+    }
+}
+
+/// Connects over TCP or a Unix socket, and over TLS if the URL begins with `https` or `unixs`.
+#[derive(Clone, Debug)]
+pub struct TcpDial {
+    options: SocketOptions,
+    timeout: Duration,
+    #[cfg(feature = "tls-no-provider")]
+    tls: Option<crate::tls::Tls>,
+}
+
+impl TcpDial {
+    /// Creates a dialer whose sockets have these options.
+    ///
+    /// If a host name has several addresses, each gets an equal part of `timeout`.
+    #[must_use]
+    pub fn new(options: SocketOptions, timeout: Duration) -> Self {
+        Self {
+            options,
+            timeout,
+            #[cfg(feature = "tls-no-provider")]
+            tls: None,
+        }
+    }
+
+    /// Returns a dialer that also connects to URLs with `https`.
+    #[cfg(feature = "tls-no-provider")]
+    #[must_use]
+    pub fn with_tls(self, tls: Option<crate::tls::Tls>) -> Self {
+        Self { tls, ..self }
+    }
+
+    async fn connect(self, url: &PeerUrl) -> io::Result<BoxSocket> {
+        #[cfg(unix)]
+        if url.is_unix() {
+            return Ok(Box::new(tokio::net::UnixStream::connect(url.authority()).await?));
+        }
+        let addresses: Vec<_> = lookup_host((url.host(), url.port())).await?.collect();
+        let part = self.timeout / u32::try_from(addresses.len().max(1)).unwrap_or(u32::MAX);
+        let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
+        for address in addresses {
+            match tokio::time::timeout(part, TcpStream::connect(address)).await {
+                Ok(Ok(socket)) => {
+                    self.options.apply(&socket)?;
+                    return Ok(Box::new(socket));
+                }
+                Ok(Err(error)) => last = error,
+                Err(_) => last = io::ErrorKind::TimedOut.into(),
+            }
+        }
+        Err(last)
+    }
+}
+
+impl Dial for TcpDial {
+    fn dial(&self, url: &PeerUrl) -> DialFuture {
+        let (url, dialer) = (url.clone(), self.clone());
+        Box::pin(async move {
+            if !url.is_tls() {
+                return dialer.connect(&url).await;
+            }
+            #[cfg(feature = "tls-no-provider")]
+            if let Some(tls) = dialer.tls.clone() {
+                let socket = below_tls(dialer.connect(&url).await?);
+                return Ok(Box::new(tls.connect_to_peer(socket, url.host()).await?) as BoxSocket);
+            }
+            let text = format!("a URL with https needs {TLS_SETTING}");
+            Err(io::Error::new(io::ErrorKind::Unsupported, text))
+        })
+    }
+}
+
+impl fmt::Debug for dyn Dial {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Dial")
+    }
+}
+
+/// Writes and flushes all of `bytes`.
+pub(crate) async fn write_all(socket: &mut BoxSocket, bytes: &[u8]) -> io::Result<()> {
+    socket.write_all(bytes).await?;
+    socket.flush().await
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_grown_buffer_is_larger_and_one_byte_still_wakes_the_reader() {
+        use tokio::io::{AsyncReadExt, AsyncWriteExt};
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut reader: BoxSocket =
+            Box::new(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap());
+        let (mut writer, _) = listener.accept().await.unwrap();
+        grow_receive_buffer(&reader, 1 << 20);
+        let size = SockRef::from((*reader).carrier().unwrap()).recv_buffer_size().unwrap();
+        assert!(size >= 1 << 20, "{size}");
+        writer.write_u8(7).await.unwrap();
+        let read = tokio::time::timeout(Duration::from_secs(60), reader.read_u8()).await;
+        assert_eq!(read.unwrap().unwrap(), 7);
+    }
+}

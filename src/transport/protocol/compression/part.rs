@@ -1,0 +1,46 @@
+//! Compresses the parts of a snapshot.
+//!
+//! Each part is a separate zstd frame, because it may be sent again on a new connection.
+//!
+//! `send/snapshot/parts.rs` sends the parts, and `accept/snapshot_parts.rs` receives them.
+
+use super::LEVEL;
+use super::backoff::Backoff;
+use crate::transport::protocol::snapshot_part::PART_BYTES_MAX;
+use zstd_safe::{CCtx, compress_bound};
+
+/// The compressor of one snapshot.
+#[derive(Default)]
+pub(crate) struct PartPacker {
+    context: CCtx<'static>,
+    backoff: Backoff,
+}
+
+impl PartPacker {
+    /// Returns the compressed part, or `None` if the part is better sent as it is.
+    pub(crate) fn pack(&mut self, part: &[u8]) -> Option<Vec<u8>> {
+        if part.is_empty() || self.backoff.skips(part.len()) {
+            return None;
+        }
+        // After a failure, try a short sample first. So one incompressible value does not disable compression for the rest of the database.
+        let (sample, rest) = part.split_at(self.backoff.attempt_bytes(part.len()));
+        let packed = self.attempt(sample)?;
+        if rest.is_empty() { Some(packed) } else { self.attempt(part) }
+    }
+
+    fn attempt(&mut self, plain: &[u8]) -> Option<Vec<u8>> {
+        let mut packed = Vec::with_capacity(compress_bound(plain.len()));
+        self.context.compress(&mut packed, plain, LEVEL).ok()?;
+        packed.shrink_to_fit();
+        self.backoff.record(plain.len(), packed.len()).then_some(packed)
+    }
+}
+
+/// Decompresses a part. Returns `None` if it is invalid, empty or longer than `PART_BYTES_MAX`.
+///
+/// zstd uses the output buffer as its window, so no frame can request more memory.
+pub(crate) fn unpack_part(packed: &[u8]) -> Option<Vec<u8>> {
+    let mut part = Vec::with_capacity(PART_BYTES_MAX);
+    let len = zstd_safe::decompress(&mut part, packed).ok()?;
+    (1..=PART_BYTES_MAX).contains(&len).then_some(part)
+}

@@ -1,0 +1,94 @@
+//! A secret with which members prove themselves to each other. Needs the feature `secret`.
+//!
+//! Each connection begins with SCRAM-SHA-256, in the headers of two greetings. `scram.rs` computes the proofs, `prover.rs`
+//! is the side that dials, and `gate.rs` the side that accepts. None of them does I/O.
+
+#[cfg(feature = "__fuzzing")]
+pub(crate) mod fuzzing;
+mod gate;
+mod prover;
+mod scram;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use gate::{Gate, Verdict};
+pub(crate) use prover::Prover;
+
+use crate::ClusterId;
+use scram::Keys;
+use std::fmt;
+
+/// Names the proof of a connection, in each later request on it.
+///
+/// A proxy may put the requests of several clients on one connection. Only the client that made the proof knows this value.
+pub(crate) const SESSION: &str = "X-Raftwire-Session";
+
+/// A secret that all members of a cluster share. Set it as [`TransportConfig::secret`](crate::transport::TransportConfig::secret).
+///
+/// Both ends of each connection prove that they have it, with SCRAM-SHA-256. The secret itself is never sent.
+///
+/// **A secret encrypts nothing.** Without TLS, someone on the network path can read and change all traffic, and take over
+/// a connection. They can also test guesses against a recorded proof. So use at least 16 random bytes.
+///
+/// ```
+/// use raftwire::transport::Secret;
+///
+/// let during_a_rotation = Secret::new("the old secret").or("the new secret");
+/// assert!(!format!("{during_a_rotation:?}").contains("old"));
+/// ```
+#[derive(Clone)]
+#[must_use]
+pub struct Secret {
+    values: Vec<Vec<u8>>,
+    is_optional: bool,
+}
+
+impl Secret {
+    /// Creates a secret. Every byte counts, also a line end. The transport refuses an empty secret.
+    pub fn new(secret: impl AsRef<[u8]>) -> Self {
+        Self { values: Vec::new(), is_optional: false }.or(secret)
+    }
+
+    /// Makes another secret valid too. Two members connect if they have one in common.
+    ///
+    /// A member that dials tries its secrets in order, and its peer reports each one that is wrong.
+    pub fn or(mut self, other: impl AsRef<[u8]>) -> Self {
+        self.values.push(other.as_ref().to_vec());
+        self
+    }
+
+    /// Also talks to members without a secret, and so **protects nothing**.
+    ///
+    /// To give a running cluster its first secret, restart each member with this setting, and then again without it.
+    pub const fn optional(mut self) -> Self {
+        self.is_optional = true;
+        self
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.values.iter().any(Vec::is_empty)
+    }
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Secret").field("is_optional", &self.is_optional).finish_non_exhaustive()
+    }
+}
+
+/// The keys that a member has derived from its secrets.
+#[derive(Clone, Debug)]
+pub(crate) struct Keyring {
+    /// All members have the same salt. So each derives its keys only once, and a peer cannot make it repeat that work.
+    salt: Vec<u8>,
+    keys: Vec<Keys>,
+    pub(crate) is_optional: bool,
+}
+
+impl Keyring {
+    pub(crate) fn new(secret: &Secret, cluster: ClusterId) -> Self {
+        let salt = format!("raftwire {cluster}").into_bytes();
+        let keys = secret.values.iter().map(|value| Keys::derive(value, &salt)).collect();
+        Self { salt, keys, is_optional: secret.is_optional }
+    }
+}

@@ -1,0 +1,243 @@
+//! Logs the events of a transport with `tracing`. Needs the feature `tracing`.
+//!
+//! Healthy members log only when streams open and end. A peer that is still starting gets no warning.
+//!
+//! The embedder installs the subscriber. The texts of the events are in `event.rs`.
+
+use crate::MemberId;
+use crate::transport::{ConnectionError, Direction, Event};
+use std::io::ErrorKind;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+use tokio::time::Instant;
+use tracing::{Span, debug, error, info, warn};
+
+/// How many lines each [`LogLimit`] allows in a period.
+const LINES_PER_PERIOD: u64 = 50;
+const PERIOD: Duration = Duration::from_secs(10);
+
+/// Logs the events of one transport.
+pub(crate) struct EventLog {
+    /// The span in which the transport was started.
+    span: Span,
+    /// Anyone who reaches the port can cause refusals at any rate. They must not hide the other events.
+    refusals: LogLimit,
+    /// Requests with the id of a connected member. Other refusals must not hide them.
+    stolen_ids: LogLimit,
+    others: LogLimit,
+}
+
+impl EventLog {
+    pub(crate) fn new() -> Self {
+        Self {
+            span: Span::current(),
+            refusals: LogLimit::default(),
+            stolen_ids: LogLimit::default(),
+            others: LogLimit::default(),
+        }
+    }
+
+    /// Logs an event. A failure that `is_usual` at a start gets the level `info`.
+    pub(crate) fn log(&self, event: &Event<'_>, is_usual: bool) {
+        let _span = self.span.enter();
+        let is_allowed = match event {
+            Event::Refused { status: Some(409), .. } => self.stolen_ids.allow(),
+            Event::Refused { .. } | Event::NotAccepted { .. } => self.refusals.allow(),
+            Event::Cleartext { .. } => self.refusals.allow(),
+            // These are at the level `debug`, which is usually off. They must not use up the limit.
+            Event::Lost { .. } | Event::Dropped { .. } | Event::Gone { .. } => true,
+            _ => self.others.allow(),
+        };
+        match failure(event) {
+            _ if !is_allowed => {}
+            Some((peer, ConnectionError::NotRaftwire)) if is_usual => {
+                info!(%peer, "a peer does not run raftwire, so it needs the old network");
+            }
+            Some((peer, error)) if is_usual => info!(%peer, %error, "waiting for a peer to start"),
+            _ => write(event),
+        }
+    }
+}
+
+pub(crate) const fn failure<'a>(event: &Event<'a>) -> Option<(MemberId, &'a ConnectionError)> {
+    match *event {
+        Event::Failed { peer, error, .. }
+        | Event::NotPosted { peer, error }
+        | Event::Unhealthy { peer, error } => Some((peer, error)),
+        _ => None,
+    }
+}
+
+/// Returns the peer of a failure that a peer causes while it starts.
+pub(crate) fn starting_peer(event: &Event<'_>) -> Option<MemberId> {
+    use ConnectionError::{Dial, DialTimeout, HeadTruncated, Io, Status, UnknownMember};
+    let (peer, error) = failure(event)?;
+    match error {
+        // A fault of TLS does not go away by itself.
+        Dial(cause) | Io(cause) => {
+            !matches!(cause.kind(), ErrorKind::InvalidData | ErrorKind::Unsupported)
+        }
+        // etcd listens before it answers, and answers before it has applied the addition of this member.
+        DialTimeout(_) | HeadTruncated | Status(503, _) | UnknownMember => true,
+        _ => false,
+    }
+    .then_some(peer)
+}
+
+fn write(event: &Event<'_>) {
+    match event {
+        Event::Read { .. } | Event::Delivered { .. } | Event::Written { .. } => {}
+        Event::Opened { peer, kind, direction, connection } => {
+            info!(%peer, stream = %kind, %direction, connection, "opened a stream");
+        }
+        Event::Ended { peer, kind, direction, connection, error } => {
+            info!(%peer, stream = %kind, %direction, connection, %error, "a stream ended");
+        }
+        Event::Failed { peer, kind, error: ConnectionError::Removed } => {
+            error!(%peer, stream = %kind, "this member was removed from the cluster");
+        }
+        Event::Failed { peer, kind, error } => {
+            let direction = Direction::Incoming;
+            warn!(%peer, stream = %kind, %direction, %error, "cannot open a stream");
+        }
+        Event::Gone { peer } => debug!(%peer, "a peer seems to be gone"),
+        Event::NotPosted { peer, error } => {
+            warn!(%peer, %error, "cannot send messages as requests")
+        }
+        Event::Lost { peer, class, messages } => debug!(%peer, %class, messages, "lost messages"),
+        Event::Dropped { peer, class, messages } => {
+            debug!(%peer, %class, messages, "dropped received messages");
+        }
+        Event::SnapshotWritten { peer, .. } => info!(%peer, "sent a snapshot"),
+        Event::SnapshotLost { peer, .. } => warn!(%peer, "lost a snapshot"),
+        Event::Unhealthy { peer, error } => warn!(%peer, %error, "a probe failed"),
+        Event::Healthy { peer } => info!(%peer, "a probe succeeded again"),
+        Event::ClocksDiffer { peer, ahead_us } => {
+            warn!(%peer, ahead_us, "the clocks differ by more than a second");
+        }
+        // Somebody may be using the ids of a member.
+        Event::Refused { from, status: Some(409), reason } => {
+            let from = from.map(tracing::field::display);
+            warn!(from, reason = reason.trim_end(), "refused a stream");
+        }
+        Event::Refused { from, status: Some(401), reason } => {
+            let from = from.map(tracing::field::display);
+            warn!(from, reason = reason.trim_end(), "refused a request");
+        }
+        // The message is that of etcd, because operators search their logs for it.
+        Event::Refused { from, status: None, reason } => {
+            let from = from.map(tracing::field::display);
+            warn!("remote-addr" = from, error = reason, "rejected connection on peer endpoint");
+        }
+        Event::Refused { from, status, reason } => {
+            let from = from.map(tracing::field::display);
+            info!(from, status, reason = reason.trim_end(), "refused a request");
+        }
+        Event::NotAccepted { error } => warn!(%error, "cannot accept connections"),
+        Event::Cleartext { reason, .. } => warn!(reason, "traffic is not encrypted"),
+    }
+}
+
+/// Allows a few log lines in each period.
+#[derive(Debug, Default)]
+struct LogLimit(Mutex<Option<Period>>);
+
+#[derive(Clone, Copy, Debug)]
+struct Period {
+    start: Instant,
+    lines: u64,
+}
+
+impl LogLimit {
+    /// Returns whether a line may be logged. Logs how many lines the last period dropped.
+    fn allow(&self) -> bool {
+        let now = Instant::now();
+        let mut current = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = current.filter(|period| now - period.start >= PERIOD);
+        let period = match &mut *current {
+            Some(period) if last.is_none() => period,
+            current => current.insert(Period { start: now, lines: 0 }),
+        };
+        period.lines += 1;
+        let is_allowed = period.lines <= LINES_PER_PERIOD;
+        drop(current);
+        let dropped = last.map_or(0, |last| last.lines.saturating_sub(LINES_PER_PERIOD));
+        if dropped > 0 {
+            warn!(dropped, "too many events: some were not logged");
+        }
+        is_allowed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transport::StreamKind;
+    use std::io::{self, Write};
+    use std::sync::Arc;
+
+    /// Collects log lines.
+    #[derive(Clone, Default)]
+    struct Lines(Arc<Mutex<Vec<u8>>>);
+
+    impl Write for Lines {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0.lock().unwrap().write(bytes)
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn logs_each_event_once_with_its_fields() {
+        let lines = Lines::default();
+        let writer = lines.clone();
+        let subscriber = tracing_subscriber::fmt()
+            .with_writer(move || writer.clone())
+            .without_time()
+            .with_ansi(false)
+            .with_target(false)
+            .finish();
+        tracing::subscriber::with_default(subscriber, || {
+            let log = EventLog::new();
+            let (peer, kind) = (MemberId(0xab), StreamKind::Message);
+            let log = |event: &Event<'_>| log.log(event, false);
+            log(&Event::Read { peer, kind });
+            log(&Event::Failed { peer, kind, error: &ConnectionError::UnknownMember });
+            log(&Event::Failed { peer, kind, error: &ConnectionError::Removed });
+            for _ in 0..1000 {
+                log(&Event::Refused { from: None, status: Some(404), reason: "x\n" });
+            }
+            let from = "10.0.0.9:5".parse().ok();
+            log(&Event::Refused { from, status: Some(409), reason: "y\n" });
+            log(&Event::Healthy { peer });
+        });
+        let text = String::from_utf8(lines.0.lock().unwrap().clone()).unwrap();
+        let (refusals, others): (Vec<_>, Vec<_>) =
+            text.lines().map(str::trim).partition(|line| line.contains("refused a request"));
+        assert_eq!(refusals.len() as u64, LINES_PER_PERIOD);
+        assert_eq!(refusals[0], "INFO refused a request status=404 reason=\"x\"");
+        assert_eq!(
+            others,
+            [
+                "WARN cannot open a stream peer=ab stream=message direction=from \
+                 error=the peer does not know this member",
+                "ERROR this member was removed from the cluster peer=ab stream=message",
+                "WARN refused a stream from=10.0.0.9:5 reason=\"y\"",
+                "INFO a probe succeeded again peer=ab",
+            ]
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn allows_a_few_lines_in_each_period() {
+        let limit = LogLimit::default();
+        for _ in 0..3 {
+            let allowed = (0..1000).filter(|_| limit.allow()).count() as u64;
+            assert_eq!(allowed, LINES_PER_PERIOD);
+            tokio::time::advance(PERIOD).await;
+        }
+    }
+}

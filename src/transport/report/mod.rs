@@ -1,0 +1,15 @@
+//! Errors, events, statistics and the log.
+
+pub(crate) mod drops;
+pub(crate) mod error;
+pub(crate) mod event;
+pub(crate) mod histogram;
+#[cfg(feature = "serde")]
+pub(crate) mod json_stats;
+#[cfg(feature = "tracing")]
+pub(crate) mod log;
+pub(crate) mod measurements;
+pub(crate) mod message_class;
+pub(crate) mod pack_error;
+pub(crate) mod snapshot_counters;
+pub(crate) mod stats;

@@ -1,0 +1,6 @@
+//! The settings, and their checks.
+
+pub(crate) mod cleartext;
+pub(crate) mod config;
+pub(crate) mod http_handler;
+pub(crate) mod own_identity;
