@@ -82,24 +82,24 @@ impl<C: RaftTypes, S: RaftStateMachine<C, SnapshotData: Data>> MessageHandler<Me
         }
     }
 
-    /// Installs the snapshot before it returns. So the transport reports no success earlier.
     fn save_snapshot(
         &self,
         peer: MemberId,
         request: &Message,
         reader: &mut SnapshotReader,
     ) -> io::Result<()> {
-        let Self { link, raft, .. } = self;
+        let (link, raft) = (self.link.clone(), self.raft.clone());
         let (vote, meta) = link.read_snapshot(peer, request)?;
-        let _runtime = link.host.runtime.enter();
+        let _runtime = self.link.host.runtime.enter();
         let snapshot = self.snapshots.receive(reader)?;
         // Read to the end of the body. Only that shows that the leader has not failed or canceled the snapshot.
         io::copy(reader, &mut io::sink())?;
         let snapshot = Snapshot { meta: wire::snapshot_meta(meta), snapshot };
-        let installed = link.host.runtime.block_on(raft.install_full_snapshot(vote, snapshot));
-        let vote = installed.map_err(io::Error::other)?.vote;
-        let answer = link.codec.vote_answer(Ballot { vote, last: None, flag: true });
-        link.answer(Caller { peer, number: request.to }, answer);
+        self.link.install(Caller { peer, number: request.to }, reader, async move {
+            let installed = raft.install_full_snapshot(vote, snapshot).await;
+            let vote = installed.map_err(io::Error::other)?.vote;
+            Ok(link.codec.vote_answer(Ballot { vote, last: None, flag: true }))
+        });
         Ok(())
     }
 

@@ -19,6 +19,7 @@ impl<C: RaftTypes> Network<C, Bytes> {
     ///
     /// `receive` runs on a thread that may block, also in `Handle::current().block_on`. Its reader ends only if the snapshot is
     /// complete, and fails otherwise. Two calls may overlap, so give each one its own file. The leader gets the text of an error.
+    /// If [`uses_threads`](raftwire::transport::SnapshotLimits::uses_threads) is off, `receive` runs on the host's thread and must not block.
     ///
     /// ```
     /// use raftwire_openraft_010::transport::SnapshotBody;
@@ -60,9 +61,13 @@ impl<C: RaftTypes> Network<C, Bytes> {
         self,
         _format: F,
     ) -> Network<C, D> {
-        let coder = Coder::of::<F>();
+        let (coder, limits) = (Coder::of::<F>(), self.link().host.snapshot_limits);
         let send = move |data: D| async move {
-            let bytes = tokio::task::spawn_blocking(move || coder.encode_checked(&data)).await?;
+            let encode = move || coder.encode_checked(&data);
+            let bytes = match limits.uses_threads {
+                true => tokio::task::spawn_blocking(encode).await?,
+                false => encode(),
+            };
             bytes
                 .map_err(|it| io::Error::other(format!("cannot encode the snapshot: {it}")))?
                 .into_body()

@@ -94,7 +94,6 @@ mod mixed;
 mod network;
 mod notices;
 mod pause;
-mod pipe;
 mod server;
 mod snapshots;
 mod types;

@@ -19,14 +19,14 @@ pub(crate) struct Server<C: RaftTypes, S> {
     link: Arc<Link<Nine<C>>>,
     raft: Raft<C>,
     follower: Follower<C>,
-    received: Received,
+    received: Arc<Received>,
     snapshots: PhantomData<S>,
 }
 
 impl<C: RaftTypes, S> Server<C, S> {
     pub(crate) fn new(link: Arc<Link<Nine<C>>>, raft: Raft<C>) -> Self {
         let follower = Follower::new(link.clone(), raft.clone());
-        Self { link, raft, follower, received: Received::default(), snapshots: PhantomData }
+        Self { link, raft, follower, received: Arc::default(), snapshots: PhantomData }
     }
 
     fn vote(&self, caller: Caller, Ballot { vote, last, .. }: Ballot<Nine<C>>) {
@@ -58,7 +58,6 @@ impl<C: RaftTypes, S: Snapshots<C>> MessageHandler<Message> for Server<C, S> {
         }
     }
 
-    /// Passes the snapshot or the chunk to raft before it returns. So the transport reports no success earlier.
     fn save_snapshot(
         &self,
         peer: MemberId,
@@ -68,11 +67,12 @@ impl<C: RaftTypes, S: Snapshots<C>> MessageHandler<Message> for Server<C, S> {
         let Self { link, raft, received, .. } = self;
         let (vote, meta) = link.read_snapshot(peer, request)?;
         let head = (vote.clone(), wire::snapshot_meta(meta), request);
-        let bytes_max = link.host.snapshot_limits.database_bytes_max;
-        let taken = S::receive(raft, &link.host.runtime, head, (received, bytes_max), reader)?;
-        let ballot = Ballot { flag: taken.is_some(), vote: taken.unwrap_or(vote), last: None };
-        let answer = Message { commit: ANY_LENGTH, ..link.codec.vote_answer(ballot) };
-        link.answer(Caller { peer, number: request.to }, answer);
+        let (taken, own) = (S::receive(raft, &link.host, head, received, reader)?, link.clone());
+        link.install(Caller { peer, number: request.to }, reader, async move {
+            let taken = taken.await?;
+            let ballot = Ballot { flag: taken.is_some(), vote: taken.unwrap_or(vote), last: None };
+            Ok(Message { commit: ANY_LENGTH, ..own.codec.vote_answer(ballot) })
+        });
         Ok(())
     }
 

@@ -5,7 +5,6 @@
 //! side holds one in memory. The receiver cuts a chunk into pieces of `snapshot_max_chunk_size` for openraft.
 
 use crate::client::Client;
-use crate::pipe;
 use crate::types::{RaftTypes, SnapshotData};
 use crate::wire::{self, MetaOf, Nine};
 use openraft::error::RaftError;
@@ -14,11 +13,12 @@ use openraft::raft::InstallSnapshotRequest;
 use openraft::{Raft, Snapshot, Vote};
 use raftwire::raftpb::Message;
 use raftwire::transport::SnapshotBody;
-use raftwire_openraft_core::internal::{Ballot, Codec, Fault, Target};
+use raftwire_openraft_core::internal::{Ballot, BoxFuture, Codec, Fault, Host, Target};
 use std::io::{self, Read, SeekFrom};
-use std::sync::{Mutex, PoisonError};
-use tokio::io::{AsyncRead, AsyncSeek, AsyncSeekExt, AsyncWrite};
-use tokio::runtime::Handle;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncSeek, AsyncSeekExt, AsyncWrite, ReadBuf};
 
 /// The largest chunk that adapters up to release b50fa996 accept. They hold each chunk in memory.
 const CHUNK_BYTES_MAX: u64 = 64 << 20;
@@ -32,7 +32,10 @@ const LAST_CHUNK: u64 = 2;
 pub(crate) const ANY_LENGTH: u64 = 1;
 
 /// The id of the last snapshot, and how many of its bytes were passed to raft.
-pub(crate) type Received = Mutex<(String, u64)>;
+pub(crate) type Received = tokio::sync::Mutex<(String, u64)>;
+
+/// Resolves once raft has the data. Returns the vote, or `None` if the sender must begin again.
+type Taken<I> = BoxFuture<'static, io::Result<Option<Vote<I>>>>;
 
 /// Sends a snapshot that the receiver passes to `Raft::install_snapshot`, in chunks of its `snapshot_max_chunk_size`.
 ///
@@ -62,15 +65,15 @@ pub trait Snapshots<C: RaftTypes>: Send + Sync + Sized + 'static {
         option: RPCOption,
     ) -> impl Future<Output = Result<Vote<C::NodeId>, Fault<C::NodeId>>> + Send;
 
-    /// Blocks until raft has the data. Returns the vote, or `None` if the sender must begin again.
+    /// Reads the data, which may block.
     #[doc(hidden)]
     fn receive(
         raft: &Raft<C>,
-        runtime: &Handle,
+        host: &Host,
         head: (Vote<C::NodeId>, MetaOf<C>, &Message),
-        received_and_bytes_max: (&Received, u64),
+        received: &Arc<Received>,
         reader: &mut dyn Read,
-    ) -> io::Result<Option<Vote<C::NodeId>>>;
+    ) -> io::Result<Taken<C::NodeId>>;
 }
 
 /// Returns the vote of the node, or `None` if it lacks the chunks before this one.
@@ -100,8 +103,7 @@ async fn transfer<C: RaftTypes>(
     let read = |codec: &Codec<Nine<C>>, answer: &Message| {
         Ok((codec.read_vote_answer(answer)?, answer.commit == ANY_LENGTH))
     };
-    let is_refusal =
-        |(it, _): &(Ballot<Nine<C>>, bool)| !it.flag || it.vote.leader_id > vote.leader_id;
+    let is_refusal = |(it, _): &(Ballot<Nine<C>>, bool)| !it.flag || is_higher(&it.vote, vote);
     target.send_snapshot(request, body, option.hard_ttl(), read, is_refusal).await
 }
 
@@ -120,19 +122,18 @@ where
         let unreadable = |error| target.unreachable(format!("cannot read the snapshot: {error}"));
         let length = snapshot.seek(SeekFrom::End(0)).await.map_err(unreadable)?;
         snapshot.rewind().await.map_err(unreadable)?;
+        let data = Arc::new(Mutex::new(snapshot));
         let (mut offset, mut end) = (0, length.min(CHUNK_BYTES_MAX));
         loop {
             let kind = if end == length { LAST_CHUNK } else { CHUNK };
-            let (body, fill) = pipe::body(&mut snapshot, end - offset);
-            let (answer, takes_any_length) = tokio::select! {
-                biased;
-                Err(error) = fill => return Err(unreadable(error)),
-                sent = transfer(target, (&vote, &meta), (kind, offset), body, &option) => sent?,
-            };
+            let bytes = end - offset;
+            let body = SnapshotBody::from_async(Shared(data.clone()).take(bytes), Some(bytes));
+            let (answer, takes_any_length) =
+                transfer(target, (&vote, &meta), (kind, offset), body, &option).await?;
             if !answer.flag {
                 return Err(target.broken("the node has lost the snapshot's first chunks"));
             }
-            if end == length || answer.vote.leader_id > vote.leader_id {
+            if end == length || is_higher(&answer.vote, &vote) {
                 return Ok(answer.vote);
             }
             offset = end;
@@ -142,30 +143,23 @@ where
 
     fn receive(
         raft: &Raft<C>,
-        runtime: &Handle,
+        host: &Host,
         (vote, meta, request): (Vote<C::NodeId>, MetaOf<C>, &Message),
-        (received, bytes_max): (&Received, u64),
+        received: &Arc<Received>,
         reader: &mut dyn Read,
-    ) -> io::Result<Option<Vote<C::NodeId>>> {
+    ) -> io::Result<Taken<C::NodeId>> {
         if request.commit == WHOLE {
             return Err(io::Error::other(OTHER_WAY));
         }
-        let size = raft.config().snapshot_max_chunk_size.clamp(1, CHUNK_BYTES_MAX);
-        let mut offset = request.index;
+        // Without a thread that waits for raft, the chunk is one piece. It is in memory then anyway.
+        let size = match host.snapshot_limits.uses_threads {
+            true => raft.config().snapshot_max_chunk_size.clamp(1, CHUNK_BYTES_MAX),
+            false => u64::MAX,
+        };
+        let (mut offset, bytes_max) = (request.index, host.snapshot_limits.database_bytes_max);
         loop {
             let data = Vec::receive(&mut (&mut *reader).take(size))?;
-            let (end, is_last) =
-                (offset.saturating_add(data.len() as u64), (data.len() as u64) < size);
-            // Check the offset, because openraft seeks to any offset. A snapshot in memory would grow to that size, or have a gap.
-            // An abandoned transfer may still run concurrently with the next one. So hold the lock until raft has received the piece.
-            let mut received = received.lock().unwrap_or_else(PoisonError::into_inner);
-            if offset > 0 && (received.0 != meta.snapshot_id || offset > received.1) {
-                return Ok(None);
-            }
-            if end > bytes_max {
-                let text = format!("the snapshot exceeds database_bytes_max of {bytes_max} bytes");
-                return Err(io::Error::other(text));
-            }
+            let (len, is_last) = (data.len() as u64, (data.len() as u64) < size);
             let done = is_last && request.commit == LAST_CHUNK;
             let piece = InstallSnapshotRequest {
                 vote: vote.clone(),
@@ -174,21 +168,66 @@ where
                 data,
                 done,
             };
-            #[allow(deprecated, reason = "only with openraft's feature `generic-snapshot-data`")]
-            let own = match runtime.block_on(raft.install_snapshot(piece)) {
-                Ok(response) => response.vote,
-                Err(RaftError::APIError(_)) => return Ok(None),
-                Err(RaftError::Fatal(error)) => return Err(io::Error::other(error)),
-            };
-            if own.leader_id > vote.leader_id {
-                return Ok(Some(own));
-            }
-            *received = (meta.snapshot_id.clone(), end);
+            let taken = pass_piece(raft.clone(), piece, received.clone(), bytes_max);
             if is_last {
-                return Ok(Some(own));
+                return Ok(Box::pin(taken));
             }
-            offset = end;
+            match host.runtime.block_on(taken)? {
+                Some(own) if !is_higher(&own, &vote) => offset = offset.saturating_add(len),
+                refused => return Ok(Box::pin(async { Ok(refused) })),
+            }
         }
+    }
+}
+
+/// Passes a piece to raft. Returns the vote, or `None` if the sender must begin again.
+async fn pass_piece<C>(
+    raft: Raft<C>,
+    piece: InstallSnapshotRequest<C>,
+    received: Arc<Received>,
+    bytes_max: u64,
+) -> io::Result<Option<Vote<C::NodeId>>>
+where
+    C: RaftTypes<SnapshotData: AsyncRead + AsyncWrite + AsyncSeek + Unpin>,
+{
+    let (vote, id) = (piece.vote.clone(), piece.meta.snapshot_id.clone());
+    let end = piece.offset.saturating_add(piece.data.len() as u64);
+    // Check the offset, because openraft seeks to any offset. A snapshot in memory would grow to that size, or have a gap.
+    // An abandoned transfer may still run concurrently with the next one. So hold the lock until raft has received the piece.
+    let mut received = received.lock().await;
+    if piece.offset > 0 && (received.0 != id || piece.offset > received.1) {
+        return Ok(None);
+    }
+    if end > bytes_max {
+        let text = format!("the snapshot exceeds database_bytes_max of {bytes_max} bytes");
+        return Err(io::Error::other(text));
+    }
+    #[allow(deprecated, reason = "only with openraft's feature `generic-snapshot-data`")]
+    let own = match raft.install_snapshot(piece).await {
+        Ok(response) => response.vote,
+        Err(RaftError::APIError(_)) => return Ok(None),
+        Err(RaftError::Fatal(error)) => return Err(io::Error::other(error)),
+    };
+    if !is_higher(&own, &vote) {
+        *received = (id, end);
+    }
+    Ok(Some(own))
+}
+
+fn is_higher<I: openraft::NodeId>(vote: &Vote<I>, than: &Vote<I>) -> bool {
+    vote.leader_id > than.leader_id
+}
+
+/// The data of a snapshot, which the bodies of its chunks read one after the other.
+struct Shared<D>(Arc<Mutex<D>>);
+
+impl<D: AsyncRead + Unpin> AsyncRead for Shared<D> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        room: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner)).poll_read(cx, room)
     }
 }
 
@@ -208,19 +247,21 @@ impl<C: RaftTypes<SnapshotData: SnapshotData>> Snapshots<C> for Full {
 
     fn receive(
         raft: &Raft<C>,
-        runtime: &Handle,
+        _: &Host,
         (vote, meta, request): (Vote<C::NodeId>, MetaOf<C>, &Message),
-        _: (&Received, u64),
+        _: &Arc<Received>,
         reader: &mut dyn Read,
-    ) -> io::Result<Option<Vote<C::NodeId>>> {
+    ) -> io::Result<Taken<C::NodeId>> {
         if request.commit != WHOLE {
             return Err(io::Error::other(OTHER_WAY));
         }
         let snapshot = Box::new(C::SnapshotData::receive(reader)?);
         // Read to the end of the body. Only that shows that the leader has not failed or canceled the snapshot.
         io::copy(reader, &mut io::sink())?;
-        let installed =
-            runtime.block_on(raft.install_full_snapshot(vote, Snapshot { meta, snapshot }));
-        Ok(Some(installed.map_err(io::Error::other)?.vote))
+        let raft = raft.clone();
+        Ok(Box::pin(async move {
+            let installed = raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;
+            Ok(Some(installed.map_err(io::Error::other)?.vote))
+        }))
     }
 }

@@ -72,11 +72,6 @@ impl Host {
                  or call HostConfig::id after without_id",
             ));
         }
-        if !config.snapshot_limits.uses_threads {
-            return Err(TransportError::Config(
-                "leave uses_threads on: a thread waits while openraft installs a snapshot",
-            ));
-        }
         let no_url = TransportError::Config("set urls, so that a new node can answer its leader");
         let (id, url) = (config.id, config.urls.first().ok_or(no_url)?.clone());
         let no_runtime = |_| TransportError::Config("start a host within a tokio runtime");

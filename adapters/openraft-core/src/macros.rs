@@ -67,7 +67,7 @@ macro_rules! define_host {
             ///
             /// # Errors
             ///
-            /// A setting is invalid, `urls` is empty, `snapshot_limits.uses_threads` is off, or the call is made outside of a runtime.
+            /// A setting is invalid, `urls` is empty, or the call is made outside of a runtime.
             pub fn start(
                 config: TransportConfig,
                 listener: TcpListener,
@@ -207,6 +207,8 @@ macro_rules! define_traits {
             fn into_body(self) -> io::Result<SnapshotBody>;
 
             /// Receives a snapshot, on a thread that may block. `reader` ends only if the snapshot is complete.
+            ///
+            /// If [`uses_threads`](raftwire::transport::SnapshotLimits::uses_threads) is off, this runs on the host's thread.
             ///
             /// # Errors
             ///

@@ -5,6 +5,8 @@
 use std::fmt;
 use std::fs::File;
 use std::io::{self, Read, Seek};
+use std::pin::Pin;
+use tokio::io::AsyncRead;
 
 /// The database that [`send_snapshot`](crate::transport::Transport::send_snapshot) sends after the `MsgSnap`.
 pub struct SnapshotBody {
@@ -17,15 +19,7 @@ pub(crate) enum Source {
     /// The kernel can send a file without copying it to this process.
     File(File),
     Reader(Box<dyn Read + Send>),
-}
-
-impl Source {
-    pub(crate) fn into_reader(self) -> Box<dyn Read + Send> {
-        match self {
-            Self::File(file) => Box::new(file),
-            Self::Reader(reader) => reader,
-        }
-    }
+    Async(Pin<Box<dyn AsyncRead + Send>>),
 }
 
 impl SnapshotBody {
@@ -43,6 +37,14 @@ impl SnapshotBody {
     /// return 256 KiB within the [write timeout](crate::transport::Timeouts::write), or the snapshot is lost.
     pub fn until_end(reader: impl Read + Send + 'static) -> Self {
         Self { source: Source::Reader(Box::new(reader)), bytes: None }
+    }
+
+    /// Sends what an asynchronous `reader` returns, which must be exactly `bytes` long if that is given.
+    ///
+    /// The reader runs on the transport's task and must not block. It may wait for a task or a timer, also if
+    /// [`uses_threads`](crate::transport::SnapshotLimits::uses_threads) is off.
+    pub fn from_async(reader: impl AsyncRead + Send + 'static, bytes: Option<u64>) -> Self {
+        Self { source: Source::Async(Box::pin(reader)), bytes }
     }
 
     /// Sends no database, because the message contains the whole snapshot.

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
 
 /// How much is read at once while more than twice as much follows. Fewer and larger reads and writes cost less.
 const READ_BYTES: usize = 1 << 20;
@@ -51,6 +52,7 @@ pub struct SnapshotReader {
     pub(crate) runtime: Option<Handle>,
     /// Resolves when nobody waits for the snapshot anymore.
     pub(crate) canceled: oneshot::Receiver<()>,
+    pub(crate) installation: Option<JoinHandle<io::Result<()>>>,
 }
 
 impl SnapshotReader {
@@ -94,6 +96,12 @@ impl SnapshotReader {
             _ => File::open(".")?.sync_all()?,
         }
         Ok(bytes)
+    }
+
+    /// Makes the outcome of the snapshot wait for a task. So the handler need not block a thread for it.
+    #[doc(hidden)]
+    pub fn wait_for(&mut self, installation: JoinHandle<io::Result<()>>) {
+        self.installation = Some(installation);
     }
 
     /// Receives the rest of the database into memory, so that no read has to wait.

@@ -346,7 +346,8 @@ pub struct SnapshotLimits {
     ///
     /// Turn it off in a simulation, so that a run repeats exactly. The reader of a body and
     /// [`save_snapshot`](crate::transport::MessageHandler::save_snapshot) then run on the transport's thread, and must not wait for a
-    /// task. The transport receives the whole database into memory before it calls the handler. `message_bytes_max` limits its size.
+    /// task. Only the reader of [`from_async`](crate::transport::SnapshotBody::from_async) may. The transport receives the whole database into
+    /// memory before it calls the handler. `message_bytes_max` limits its size.
     pub uses_threads: bool,
 }
 

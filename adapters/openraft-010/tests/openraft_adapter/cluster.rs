@@ -2,10 +2,9 @@
 
 use crate::store::{Store, Types};
 use openraft::{BasicNode, Config, Raft, SnapshotPolicy};
-use raftwire::transport::{StreamKind, TransportConfig};
+use raftwire::transport::StreamKind;
 use raftwire_openraft_010::{ClusterId, GroupId, Host, MemoryLog, Payload, member_id};
 use std::collections::BTreeMap;
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -136,12 +135,4 @@ async fn groups_share_the_hosts_and_keep_their_entries_apart() {
 async fn a_host_says_what_is_wrong_with_its_address() {
     let error = Host::listen(1, ClusterId(7), "0.0.0.0:0").unwrap_err();
     assert!(error.to_string().contains("use Host::start"), "{error}");
-}
-
-#[tokio::test]
-async fn a_host_refuses_snapshots_without_threads() {
-    let mut config = TransportConfig::new(member_id(1), ClusterId(7));
-    config.snapshot_limits.uses_threads = false;
-    let error = Host::start(config, TcpListener::bind("127.0.0.1:0").unwrap()).unwrap_err();
-    assert!(error.to_string().contains("leave uses_threads on"), "{error}");
 }

@@ -1,11 +1,10 @@
 //! Real rafts on a simulated network, with a paused clock.
 
-use crate::Types;
 use crate::shared::cluster::{Node, WAIT, put};
 use crate::shared::simulated::{MS, cluster, distant, join, start};
 use openraft::network::{RPCOption, RaftNetworkV2};
 use openraft::raft::AppendEntriesRequest;
-use openraft::{BasicNode, Config, RaftNetworkFactory, ReadPolicy, SnapshotPolicy, Vote};
+use openraft::{BasicNode, Config, RaftNetworkFactory, ReadPolicy, Vote};
 use raftwire::transport::StreamKind;
 use raftwire_openraft_010::{GroupId, Serde, member_id};
 use raftwire_testkit::links::Links;
@@ -52,30 +51,6 @@ async fn a_new_node_gets_the_parts_of_a_request_once() {
     sleep(2000 * MS).await;
     // A stable openraft first probes at the start of its term. The node refuses that one part.
     assert!(links.sent_bytes(1) < 8 << 20, "{} bytes", links.sent_bytes(1));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_snapshot_may_take_longer_than_its_timeout() {
-    let links = Links::new(20, MS);
-    let config = Config {
-        snapshot_policy: SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: 0,
-        ..Config::default()
-    };
-    let leader = start(&links, 1, config).await;
-    leader.found_up_to(1).await;
-    let index = leader.write("large", &"v".repeat(2 << 20)).await;
-    leader.raft.trigger().snapshot().await.unwrap();
-    let is_purged =
-        |it: &openraft::RaftMetrics<Types>| it.purged.is_some_and(|it| it.index == index);
-    leader.raft.wait(WAIT).metrics(is_purged, "the purge").await.unwrap();
-
-    let learner = start(&links, 2, Config::default()).await;
-    leader.add_learner(2).await;
-    // A paused clock would stand still while a thread reads or saves the snapshot.
-    tokio::time::resume();
-    learner.applied(index).await;
-    assert!(links.sent_bytes(1) < 3 << 20, "{} bytes", links.sent_bytes(1));
 }
 
 #[tokio::test(start_paused = true)]

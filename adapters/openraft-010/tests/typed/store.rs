@@ -87,6 +87,7 @@ impl<C: Kv> RaftStateMachine<C> for Store<C> {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMetaOf<C>, data: Bytes) -> io::Result<()> {
+        let _open = self.1.read().await;
         let pairs = Serde::decode(data).unwrap();
         *self.0.lock().unwrap() = State { pairs, meta: meta.clone(), has_snapshot: true };
         Ok(())

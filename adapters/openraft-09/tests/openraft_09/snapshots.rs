@@ -3,6 +3,7 @@
 use crate::Types;
 use crate::node::{Tested, start};
 use crate::shared::cluster::{MINUTE, WAIT, bind, host, settings, until};
+use crate::shared::simulated::MS;
 use openraft::error::{RPCError, RaftError, StreamingError};
 use openraft::network::{RPCOption, RaftNetwork};
 use openraft::raft::InstallSnapshotRequest;
@@ -11,6 +12,7 @@ use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::transport::{MessageHandler, SnapshotReader, Transport, TransportConfig};
 use raftwire_openraft_09::{GroupId, Host, Network, Serde, Snapshots, member_of};
+use raftwire_testkit::links::Links;
 use std::io::{self, Cursor, Read};
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
@@ -50,6 +52,22 @@ async fn the_chunks_of_a_snapshot_share_a_transfer() {
 async fn a_snapshot_arrives_as_one_stream() {
     let network = |host: &Host| host.network_with(GroupId(0), Serde).with_full_snapshots();
     assert!(transfers::<Types, _>(network).await >= 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_snapshot_needs_no_threads() {
+    let links = Links::new(20, MS);
+    let hosts = [1, 2].map(|id| crate::shared::snapshots::host(&links, id));
+    let [mut sender, receiver] = hosts
+        .each_ref()
+        .map(|host| host.network_with::<Types, _>(GroupId(0), Serde).with_full_snapshots());
+    let _node = start(2, &receiver).await;
+    let mut client = sender.new_client(2, &BasicNode::new(Links::address(2))).await;
+    let data = Box::new(Cursor::new(vec![7; 1 << 20]));
+    let snapshot = Snapshot { meta: SnapshotMeta::default(), snapshot: data };
+    let (vote, option) = (Vote::new_committed(1, 1), RPCOption::new(MINUTE));
+    let sent = client.full_snapshot(vote, snapshot, std::future::pending(), option).await;
+    assert_eq!(sent.unwrap().vote, vote);
 }
 
 #[cfg(feature = "generic-snapshot-data")]

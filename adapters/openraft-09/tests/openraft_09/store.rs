@@ -82,6 +82,7 @@ impl<C: Kv> RaftStateMachine<C> for Store<C> {
         meta: &Meta<C>,
         data: Box<C::SnapshotData>,
     ) -> Result<(), C> {
+        let _open = self.1.read().await;
         let pairs = Serde::decode((*data).into().into_inner().into()).unwrap();
         *self.0.lock().unwrap() = State { pairs, meta: meta.clone(), has_snapshot: true };
         Ok(())

@@ -9,6 +9,7 @@ mod forwarding;
 mod moves;
 mod reads;
 pub(crate) mod simulated;
+pub(crate) mod snapshots;
 mod stragglers;
 mod tls;
 mod transfers;

@@ -181,6 +181,7 @@ async fn save_database<M: TransportMessage>(
         timeout: BodyTimeout::new(timeout),
         runtime: Some(Handle::current()),
         canceled,
+        installation: None,
     };
     let received = match limits.uses_threads {
         true => Ok(()),
@@ -211,5 +212,8 @@ async fn save_database<M: TransportMessage>(
         }
         false => failed(error),
     })?;
+    if let Some(installation) = reader.installation {
+        installation.await.unwrap_or_else(|error| Err(error.into())).map_err(failed)?;
+    }
     Ok(message)
 }

@@ -6,7 +6,7 @@
 //! `snapshot_part.rs` describes the requests, and `accept/snapshot_parts.rs` is the other side.
 
 use super::Target;
-use super::pieces::{Pieces, Unread};
+use super::pieces::Pieces;
 use crate::buf::WriteQueue;
 use crate::http::{HeadLimits, ResponseHead};
 use crate::transport::net::client::HttpClient;
@@ -18,7 +18,6 @@ use crate::transport::{ConnectionError, PeerUrl, SnapshotBody, TransportMessage}
 use bytes::Buf;
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::io::Read;
 use std::pin::pin;
 use std::task::Poll;
 use tokio::io::AsyncWriteExt;
@@ -83,13 +82,8 @@ pub(super) async fn send<M: TransportMessage>(
 ) -> Result<u64, ConnectionError> {
     let Target { context, peer, .. } = *target;
     let envelope_bytes = envelope.len() as u64;
-    let unread = Unread {
-        reader: Box::new(envelope.reader().chain(body.source.into_reader())),
-        left: body.bytes.map(|bytes| bytes.saturating_add(envelope_bytes)),
-        checksum: Some(0),
-        piece_bytes: context.pacer.piece_bytes(),
-    };
-    let pieces = Pieces::new(unread, context.config.snapshot_limits.uses_threads);
+    let uses_threads = context.config.snapshot_limits.uses_threads;
+    let pieces = Pieces::new(Some(envelope), body, context.pacer.piece_bytes(), uses_threads);
     let unanswered = VecDeque::new();
     let mut sender = Sender {
         target,
@@ -216,7 +210,7 @@ impl<M: TransportMessage> Sender<'_, M> {
 
     /// Writes the unanswered part at `position`.
     async fn write(
-        &self,
+        &mut self,
         client: &mut HttpClient,
         position: usize,
         url: &PeerUrl,
@@ -243,7 +237,7 @@ impl<M: TransportMessage> Sender<'_, M> {
 
     /// Waits for the response to the oldest part. The peer answers the end once it has saved the snapshot.
     async fn await_response(
-        &self,
+        &mut self,
         client: &mut HttpClient,
         is_end: bool,
     ) -> Result<ResponseHead, Failure> {
@@ -258,7 +252,11 @@ impl<M: TransportMessage> Sender<'_, M> {
     }
 
     /// Reads the rest of a response, and checks that the peer has accepted the part.
-    async fn check(&self, client: &mut HttpClient, response: &ResponseHead) -> Result<(), Failure> {
+    async fn check(
+        &mut self,
+        client: &mut HttpClient,
+        response: &ResponseHead,
+    ) -> Result<(), Failure> {
         let (text, _) = client.text(response, self.target.context.config.timeouts.head).await;
         let is_from_peer = response.headers.get(SNAPSHOT).is_some();
         match (is_from_peer, check_post_response(response, &text, &self.target.context.identity)) {

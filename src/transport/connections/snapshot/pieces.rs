@@ -1,16 +1,29 @@
-//! Reads the body of a snapshot in pieces. By default a thread that may block reads one piece ahead of the socket.
+//! Reads the body of a snapshot in pieces. By default a thread reads a blocking body one piece ahead of the socket.
 //!
 //! `parts.rs` and `whole.rs` write the pieces.
 
-use crate::transport::ConnectionError;
+use crate::buf::WriteQueue;
+use crate::transport::handler::snapshot_body::Source;
+use crate::transport::{ConnectionError, SnapshotBody};
+use bytes::{Buf, BufMut};
 use std::future::Future;
 use std::io::{self, Read};
-use std::mem::{replace, take};
+use std::mem::take;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
-use std::sync::{Mutex, PoisonError};
-use std::task::{Context, Poll};
-use tokio::task::{JoinError, JoinHandle, spawn_blocking};
+use std::task::{Context, Poll, ready};
+use tokio::io::AsyncReadExt;
+use tokio::task::spawn_blocking;
+
+/// The pieces of a body.
+pub(super) struct Pieces {
+    /// `None` once the body has ended or failed.
+    next: Option<Reading>,
+    /// The memory of a written piece, to read the next one into.
+    pub(super) spare: Vec<u8>,
+}
+
+type Reading = Pin<Box<dyn Future<Output = io::Result<(Source, Unread, Piece)>> + Send>>;
 
 /// The next bytes of a body. An empty piece is its end.
 pub(super) struct Piece {
@@ -19,58 +32,29 @@ pub(super) struct Piece {
     pub(super) checksum: Option<u32>,
 }
 
-/// The rest of a body.
-pub(super) struct Unread {
-    pub(super) reader: Box<dyn Read + Send>,
-    /// How many bytes the reader must still return, if that is known.
-    pub(super) left: Option<u64>,
+/// What is left to read.
+struct Unread {
+    /// Bytes that precede the body.
+    envelope: WriteQueue,
+    /// How many bytes the body must still return, if that is known.
+    left: Option<u64>,
     /// The checksum so far, or `None` if nobody needs one.
-    pub(super) checksum: Option<u32>,
-    pub(super) piece_bytes: usize,
-}
-
-impl Unread {
-    /// Reads the next piece into `bytes`. If no bytes are left, this checks that the reader has ended.
-    fn read(mut self, mut bytes: Vec<u8>) -> io::Result<(Self, Piece)> {
-        let len = self.left.unwrap_or(u64::MAX).min(self.piece_bytes as u64);
-        bytes.clear();
-        bytes.reserve_exact(usize::try_from(len).unwrap_or(self.piece_bytes));
-        // At the end, try to read another byte.
-        let read = (&mut self.reader).take(len.max(1)).read_to_end(&mut bytes)? as u64;
-        if self.left.is_some() && read != len {
-            let what = if read < len { "fewer" } else { "more" };
-            let text = format!("the reader returned {what} bytes than announced");
-            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
-        }
-        self.left = self.left.map(|left| left - read);
-        self.checksum = self.checksum.map(|checksum| crc32c::crc32c_append(checksum, &bytes));
-        let piece = Piece { bytes, checksum: self.checksum };
-        Ok((self, piece))
-    }
-}
-
-/// The pieces of a body.
-pub(super) struct Pieces {
-    next: Next,
-    /// The memory of a written piece, to read the next one into.
-    pub(super) spare: Vec<u8>,
-}
-
-enum Next {
-    /// A thread reads the next piece.
-    Reading(JoinHandle<io::Result<(Unread, Piece)>>),
-    /// The sending task reads the next piece itself. The mutex is never locked. It only makes this type `Sync`.
-    Unread(Mutex<Unread>),
-    Ended,
+    checksum: Option<u32>,
+    piece_bytes: usize,
+    uses_threads: bool,
 }
 
 impl Pieces {
-    pub(super) fn new(unread: Unread, uses_threads: bool) -> Self {
-        let next = match uses_threads {
-            true => Next::Reading(spawn_blocking(|| unread.read(Vec::new()))),
-            false => Next::Unread(unread.into()),
-        };
-        Self { next, spare: Vec::new() }
+    /// With an `envelope`, the pieces begin with it and have checksums.
+    pub(super) fn new(
+        envelope: Option<WriteQueue>,
+        SnapshotBody { source, bytes: left }: SnapshotBody,
+        piece_bytes: usize,
+        uses_threads: bool,
+    ) -> Self {
+        let (checksum, envelope) = (envelope.as_ref().map(|_| 0), envelope.unwrap_or_default());
+        let unread = Unread { envelope, left, checksum, piece_bytes, uses_threads };
+        Self { next: Some(unread.start(source, Vec::new())), spare: Vec::new() }
     }
 
     /// Returns the next piece. Returns an error if the body has already ended or failed.
@@ -78,34 +62,60 @@ impl Pieces {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Result<Piece, ConnectionError>> {
-        let (read, uses_threads) = match replace(&mut self.next, Next::Ended) {
-            Next::Reading(mut reading) => {
-                let Poll::Ready(read) = Pin::new(&mut reading).poll(cx) else {
-                    self.next = Next::Reading(reading);
-                    return Poll::Pending;
-                };
-                (read.map_err(failed_task)?, true)
-            }
-            Next::Unread(unread) => {
-                let unread = unread.into_inner().unwrap_or_else(PoisonError::into_inner);
-                let read = catch_unwind(AssertUnwindSafe(|| unread.read(take(&mut self.spare))));
-                (read.unwrap_or_else(|_| Err(io::Error::other("the reader panicked"))), false)
-            }
-            Next::Ended => return Poll::Ready(Err(ConnectionError::Stopped)),
-        };
-        let (unread, piece) = read.map_err(ConnectionError::Snapshot)?;
-        self.next = match (piece.bytes.is_empty(), uses_threads) {
-            (true, _) => Next::Ended,
-            (false, true) => {
-                let spare = take(&mut self.spare);
-                Next::Reading(spawn_blocking(|| unread.read(spare)))
-            }
-            (false, false) => Next::Unread(unread.into()),
-        };
+        let next = self.next.as_mut().ok_or(ConnectionError::Stopped)?;
+        let polled = catch_unwind(AssertUnwindSafe(|| next.as_mut().poll(cx)));
+        let panicked = |_| Poll::Ready(Err(io::Error::other("the reader panicked")));
+        let read = ready!(polled.unwrap_or_else(panicked));
+        self.next = None;
+        let (source, unread, piece) = read.map_err(ConnectionError::Snapshot)?;
+        self.next = (!piece.bytes.is_empty()).then(|| unread.start(source, take(&mut self.spare)));
         Poll::Ready(Ok(piece))
     }
 }
 
-pub(super) fn failed_task(error: JoinError) -> ConnectionError {
-    ConnectionError::Snapshot(io::Error::other(error))
+impl Unread {
+    /// Returns the future that reads the next piece into `bytes`. A thread begins with that at once.
+    fn start(mut self, source: Source, mut bytes: Vec<u8>) -> Reading {
+        let first = self.envelope.len().min(self.piece_bytes);
+        let len = self.left.unwrap_or(u64::MAX).min((self.piece_bytes - first) as u64);
+        bytes.clear();
+        bytes.reserve_exact(first + usize::try_from(len).unwrap_or_default());
+        bytes.put((&mut self.envelope).take(first));
+        // At the end, try to read another byte. That checks that the reader has ended.
+        let limit = if first == 0 { len.max(1) } else { len };
+        let mut reader: Box<dyn Read + Send> = match source {
+            Source::File(file) => Box::new(file),
+            Source::Reader(reader) => reader,
+            Source::Async(mut reader) => {
+                return Box::pin(async move {
+                    let read = (&mut reader).take(limit).read_to_end(&mut bytes).await?;
+                    let piece = self.count(bytes, len, read as u64)?;
+                    Ok((Source::Async(reader), self, piece))
+                });
+            }
+        };
+        let uses_threads = self.uses_threads;
+        let read = move || {
+            let read = (&mut reader).take(limit).read_to_end(&mut bytes)?;
+            let piece = self.count(bytes, len, read as u64)?;
+            Ok((Source::Reader(reader), self, piece))
+        };
+        if !uses_threads {
+            return Box::pin(async { read() });
+        }
+        let thread = spawn_blocking(read);
+        Box::pin(async { thread.await.map_err(io::Error::other)? })
+    }
+
+    /// Makes a piece of `bytes`. The body was asked for `len` of them, and has returned `read`.
+    fn count(&mut self, bytes: Vec<u8>, len: u64, read: u64) -> io::Result<Piece> {
+        if self.left.is_some() && read != len {
+            let what = if read < len { "fewer" } else { "more" };
+            let text = format!("the reader returned {what} bytes than announced");
+            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+        }
+        self.left = self.left.map(|left| left - read);
+        self.checksum = self.checksum.map(|checksum| crc32c::crc32c_append(checksum, &bytes));
+        Ok(Piece { bytes, checksum: self.checksum })
+    }
 }

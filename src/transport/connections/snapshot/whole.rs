@@ -19,7 +19,7 @@
 //!
 //! Source: etcd 3.7.4, `rafthttp/snapshot_sender.go:67-199`. etcd sends the database in chunks of 32 KiB.
 
-use super::pieces::{Pieces, Unread};
+use super::pieces::Pieces;
 use super::{Pacer, Target};
 use crate::buf::WriteQueue;
 use crate::http::{CHUNK_END, LAST_CHUNK};
@@ -31,14 +31,12 @@ use crate::transport::{ConnectionError, PeerUrl, TransportMessage};
 use bytes::Buf;
 use std::fs::File;
 use std::future::{Future, poll_fn};
-use std::io::Read;
 use std::pin::pin;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 #[cfg(any(target_os = "linux", target_os = "android"))]
 use {
-    super::pieces::failed_task,
     crate::transport::BoxSocket,
     nix::{
         errno::Errno,
@@ -131,7 +129,7 @@ impl RequestWriter<'_> {
             {
                 self.write_file(file, bytes).await.map(|()| bytes)?
             }
-            (source, bytes) => self.write_from(source.into_reader(), bytes).await?,
+            (source, bytes) => self.write_from(SnapshotBody { source, bytes }).await?,
         };
         if chunk_bytes.is_some() {
             self.write(&mut &*CHUNK_END).await?;
@@ -160,7 +158,8 @@ impl RequestWriter<'_> {
                 (socket, file, sent)
             });
             let sent;
-            (self.client.socket, file, sent) = sending.await.map_err(failed_task)?;
+            (self.client.socket, file, sent) =
+                sending.await.map_err(|it| ConnectionError::Snapshot(io::Error::other(it)))?;
             let sent = sent.map_err(|error| match error.kind() {
                 io::ErrorKind::TimedOut => ConnectionError::WriteTimeout(timeout),
                 _ => ConnectionError::Io(error),
@@ -170,18 +169,13 @@ impl RequestWriter<'_> {
             file.seek(SeekFrom::Start(start + sent)).map_err(ConnectionError::Snapshot)?;
         }
         // If the file was too short or the peer has answered early, this notices it.
-        self.write_from(Box::new(file), Some(left)).await.map(drop)
+        self.write_from(SnapshotBody::new(file, left)).await.map(drop)
     }
 
-    /// Writes what `reader` returns, and returns the length. If `left` is not known, each piece is a chunk.
-    async fn write_from(
-        &mut self,
-        reader: Box<dyn Read + Send>,
-        left: Option<u64>,
-    ) -> Result<u64, ConnectionError> {
-        let piece_bytes = self.pacer.piece_bytes();
-        let unread = Unread { reader, left, checksum: None, piece_bytes };
-        let mut pieces = Pieces::new(unread, self.uses_threads);
+    /// Writes what `body` returns, and returns the length. If that is not known in advance, each piece is a chunk.
+    async fn write_from(&mut self, body: SnapshotBody) -> Result<u64, ConnectionError> {
+        let left = body.bytes;
+        let mut pieces = Pieces::new(None, body, self.pacer.piece_bytes(), self.uses_threads);
         let mut written = 0;
         loop {
             let piece = poll_fn(|cx| match pieces.poll_next(cx) {
