@@ -2,6 +2,22 @@
 //!
 //! Applications use `raftwire-openraft`, `raftwire-openraft-010` or `raftwire-openraft-09`, which re-export the items below.
 //!
+//! # Inside
+//!
+//! Each module uses only those above it in this table.
+//!
+//! | module | job |
+//! |---|---|
+//! | `error` | the error of a call between nodes |
+//! | `format` | turns an application's values into bytes |
+//! | `wire` | turns openraft's requests, answers and ids into the transport's |
+//! | `host` | the port, the addresses and the calls that all groups of a process share |
+//! | `group` | one raft on one host, and the requests that it receives |
+//! | `client` | the requests that a raft sends to one other node |
+//! | `forwarder` | sends writes and reads to the leader |
+//! | `allocator` | tunes glibc for the size of a request |
+//! | `macros` | the items that each adapter defines for itself |
+//!
 //! # Copies
 //!
 //! The adapters replicate a command of type `Bytes` with only the copies of [`raftwire::buf`]. The table lists the other copies.
@@ -25,49 +41,20 @@
 
 mod allocator;
 #[doc(hidden)]
-mod calls;
-mod config;
-mod deadline;
-mod directory;
+mod client;
 mod error;
-mod fallback;
-#[doc(hidden)]
-mod flight;
 mod format;
 mod forwarder;
 #[doc(hidden)]
-mod groups;
-#[doc(hidden)]
+mod group;
 mod host;
-mod id;
-#[doc(hidden)]
-mod link;
+#[cfg(test)]
+mod layers;
 mod macros;
-mod method;
-#[doc(hidden)]
-mod pace;
-#[doc(hidden)]
-mod places;
-mod recent;
-#[doc(hidden)]
-mod release;
-#[doc(hidden)]
-mod replica;
-mod restart;
-#[doc(hidden)]
-mod snapshots;
-#[doc(hidden)]
-mod straggler;
-#[doc(hidden)]
-mod switch;
-#[doc(hidden)]
-mod target;
-mod throttle;
 #[doc(hidden)]
 mod wire;
 
 pub use allocator::raise_glibc_thresholds;
-pub use config::HostConfig;
 pub use error::{Error, ErrorKind};
 #[cfg(feature = "postcard")]
 pub use format::Postcard;
@@ -75,29 +62,30 @@ pub use format::Postcard;
 pub use format::Serde;
 pub use format::{BoxError, Format, Prost, Raw, Strict};
 pub use forwarder::Packing;
-pub use id::member_of;
-pub use method::Method;
+pub use host::config::HostConfig;
+pub use host::method::Method;
+pub use wire::id::member_of;
 
 /// Only the adapters use these items. They may change with any version.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::calls::{Call, Calls, REQUESTS_MAX};
-    pub use crate::flight::{Answered, Flight, Sent};
+    pub use crate::client::flight::{Answered, Flight, Sent};
+    pub use crate::client::pace::{NOTICE_DELAY, Pace};
+    pub use crate::client::straggler::Straggler;
+    pub use crate::client::switch::Switch;
+    pub use crate::client::target::{Fault, Target};
     #[cfg(feature = "__fuzzing")]
     pub use crate::format::TARGETS;
     pub use crate::format::{Coder, RoundTrip};
     pub use crate::forwarder::{Answers, Forwarder, Local, NotWritten, Written};
-    pub use crate::groups::BoxFuture;
+    pub use crate::group::link::{Caller, Link};
+    pub use crate::group::places::Place;
+    pub use crate::group::replica::Route;
     pub use crate::host::Host;
-    pub use crate::id::{NodeId, member_id};
-    pub use crate::link::{Caller, Link};
-    pub use crate::pace::{NOTICE_DELAY, Pace};
-    pub use crate::places::Place;
-    pub use crate::release::{Content, Leader, Release};
-    pub use crate::replica::Route;
-    pub use crate::straggler::Straggler;
-    pub use crate::switch::Switch;
-    pub use crate::target::{Fault, Target};
+    pub use crate::host::calls::{Call, Calls, REQUESTS_MAX};
+    pub use crate::host::groups::BoxFuture;
     pub use crate::wire::append::{Append, ENTRIES_MAX, Encoded, Outcome, REQUEST_BYTES, Received};
+    pub use crate::wire::id::{NodeId, member_id};
+    pub use crate::wire::release::{Content, Leader, Release};
     pub use crate::wire::{ANSWER, Ballot, Codec, Meta, Nodes, Refusal, failure, not_valid};
 }

@@ -12,21 +12,22 @@ mod batch_call;
 mod packing;
 mod parts;
 mod queue;
+mod restart;
 
 pub use packing::Packing;
 
 use crate::error::{Error, ErrorKind};
 use crate::format::{BoxError, Coder};
-use crate::groups::{BoxFuture, Forwarded};
-use crate::id::member;
-use crate::link::Link;
-use crate::release::Release;
-use crate::restart::Restart;
+use crate::group::link::Link;
+use crate::host::groups::{BoxFuture, Forwarded};
 use crate::wire::forwarded::{Answer, READ, REST, WRITE, WRITES};
+use crate::wire::id::member;
+use crate::wire::release::Release;
 use bytes::{Bytes, BytesMut};
 use parts::Parts;
 use queue::{Checked, Reply, Waiting};
 use raftwire::transport::CallErrorKind;
+use restart::Restart;
 use std::fmt::{self, Display};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,7 +1,7 @@
 //! Lets the commands of a batch share entries of the log.
 
 use super::{Answers, NotWritten, Shared, Written};
-use crate::release::Release;
+use crate::wire::release::Release;
 use std::fmt;
 
 /// The maximum total size of the commands that share one entry.

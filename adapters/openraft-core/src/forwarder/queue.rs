@@ -5,8 +5,8 @@
 
 use super::{Forwarder, NotWritten, Shared, lock};
 use crate::error::Error;
-use crate::release::Release;
 use crate::wire::forwarded::{BATCH_BYTES_MAX, BATCH_WRITES_MAX, COMMAND_PREFIX_BYTES};
+use crate::wire::release::Release;
 use bytes::Bytes;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};

@@ -23,12 +23,12 @@
 //! ```
 
 use super::details::{Details, Hint, decode, encode};
+use super::id::{from_number, to_number};
 use super::parts::{OTHER_TYPES, check_leader, check_sender, term};
+use super::recent::Recent;
+use super::release::{Content, Release};
 use super::{ANSWER, Codec, failure, read_details};
 use crate::format::{BoxError, CommandEncoder, SPARES};
-use crate::id::{from_number, to_number};
-use crate::recent::Recent;
-use crate::release::{Content, Release};
 use raftwire::MemberId;
 use raftwire::raftpb::{Entry, EntryType, Message, MessageType, RaftMessage};
 use std::borrow::Cow;

@@ -13,9 +13,9 @@
 //! The answers travel in parts, and `forwarder/parts.rs` ends each part with a ticket of 8 bytes.
 
 use super::details::LogId;
+use super::release::Release;
 use super::{Codec, one_line};
 use crate::format::BoxError;
-use crate::release::Release;
 use bytes::Bytes;
 use prost::Message;
 

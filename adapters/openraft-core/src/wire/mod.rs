@@ -20,14 +20,17 @@
 pub(crate) mod append;
 mod details;
 pub(crate) mod forwarded;
+pub(crate) mod id;
 mod parts;
+pub(crate) mod recent;
+pub(crate) mod release;
 
 use crate::format::{BoxError, Coder, Format};
-use crate::release::Release;
 use details::{Details, decode, encode};
 use parts::{OTHER_TYPES, check_leader, check_sender};
 use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType};
+use release::Release;
 use std::fmt::{self, Display};
 
 /// The type of all answers.

@@ -2,9 +2,9 @@
 
 use super::Codec;
 use super::details::{Details, LogId, Members, Node, Vote, Voters};
+use super::id::{from_number, member, to_number};
+use super::release::{Leader, Release};
 use crate::format::BoxError;
-use crate::id::{from_number, member, to_number};
-use crate::release::{Leader, Release};
 use raftwire::MemberId;
 
 pub(super) const OTHER_TYPES: &str = "an id or a term does not fit the types of this node";

@@ -4,7 +4,7 @@
 
 use super::tests::read;
 use super::*;
-use crate::{Format, Serde, Strict};
+use crate::format::{Format, Serde, Strict};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};

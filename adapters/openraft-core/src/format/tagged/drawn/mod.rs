@@ -7,7 +7,7 @@ mod slot;
 
 use super::tests::read;
 use super::*;
-use crate::{Format, Serde, Strict};
+use crate::format::{Format, Serde, Strict};
 use slot::{Slot, Type};
 use std::collections::BTreeMap;
 use std::fmt::Debug;

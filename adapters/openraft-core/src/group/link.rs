@@ -1,18 +1,17 @@
 //! What all parts of one group on one host share.
 
-use crate::calls::{Calls, Kind};
+use super::places::{Place, Places};
+use super::replica::{Replica, Route};
+use super::throttle::Throttle;
 use crate::format::BoxError;
-use crate::groups::Group;
 use crate::host::Host;
-use crate::places::{Place, Places};
-use crate::recent::Recent;
-use crate::release::Release;
-use crate::replica::{Replica, Route};
-use crate::straggler::KEPT_ENTRIES_MIN;
-use crate::throttle::Throttle;
-use crate::wire::append::{Outcome, Received};
+use crate::host::calls::{Calls, Kind};
+use crate::host::groups::Group;
+use crate::wire::append::{Append, Encoded, Outcome, Received};
+use crate::wire::recent::Recent;
+use crate::wire::release::Release;
 use crate::wire::{self, Ballot, Codec, Meta};
-use raftwire::raftpb::Message;
+use raftwire::raftpb::{Message, MessageType};
 use raftwire::transport::{Commits, Event, MessageHandler};
 use raftwire::{GroupId, MemberId};
 use std::borrow::Cow;
@@ -20,8 +19,17 @@ use std::fmt;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::Instant;
+
+/// Deferral needs a log that keeps at least this many entries after a snapshot. This is openraft's default.
+///
+/// With fewer entries, a deferred follower might need a snapshot.
+const KEPT_ENTRIES_MIN: u64 = 1000;
+
+/// [`Recent`] drops all entries after this time. Otherwise each idle group would keep those of a follower that is down.
+const KEPT_FOR: Duration = Duration::from_millis(50);
 
 /// The call that a request belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,6 +103,33 @@ impl<R: Release> Link<R> {
 
     pub(crate) fn commits(&self) -> MutexGuard<'_, Commits> {
         self.commits.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn recent(&self) -> MutexGuard<'_, Recent<R>> {
+        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Encodes an append for one follower, and shares that work with the others.
+    pub(crate) fn encode_append(
+        self: &Arc<Self>,
+        message_type: MessageType,
+        append: Append<'_, R>,
+    ) -> Result<Encoded, BoxError> {
+        let last = append.entries.last().filter(|_| !R::data_coder(self.codec.commands).is_bytes);
+        let is_single = append.entries.len() == 1;
+        // The lock is held during encoding, so that the task for a second follower waits and then reuses the result.
+        let mut recent = last.and_then(|last| Some(self.recent()).filter(|it| it.concerns(last)));
+        let encoded = self.codec.append_with(message_type, append, recent.as_deref_mut());
+        if recent.is_some_and(|mut it| it.needs_timer(is_single)) {
+            let link = Arc::downgrade(self);
+            self.host.runtime.spawn(async move {
+                tokio::time::sleep(KEPT_FOR).await;
+                if let Some(link) = link.upgrade() {
+                    link.recent().expire();
+                }
+            });
+        }
+        encoded
     }
 
     /// Reads an append or a heartbeat, or returns the answer that refuses it.

@@ -1,8 +1,8 @@
 //! The settings of a host.
 
-use crate::directory;
+use super::directory;
 use crate::error::ErrorKind;
-use crate::id::member_of;
+use crate::wire::id::member_of;
 use raftwire::transport::{Cleartext, PeerUrl, TransportConfig};
 use raftwire::{ClusterId, MemberId};
 use std::fmt::Display;

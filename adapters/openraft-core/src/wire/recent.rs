@@ -1,22 +1,15 @@
 //! Keeps each new entry in its encoded form until all followers have it. So the leader encodes a command only once.
 
+use super::release::Release;
 use crate::format::BoxError;
-use crate::link::Link;
-use crate::release::Release;
-use crate::wire::append::{Append, Encoded};
-use raftwire::raftpb::{Entry, MessageType};
+use raftwire::raftpb::Entry;
 use std::collections::VecDeque;
-use std::sync::{Arc, MutexGuard, PoisonError};
-use std::time::Duration;
 
 /// The size limit of this cache. For a follower that lags by more, the leader encodes the entries again.
 const BYTES_MAX: usize = 2 << 20;
 
 /// A single entry below this size does not start the cache's expiry timer. The leader encodes it again for each follower.
 const LONE_BYTES_MIN: usize = 4 << 10;
-
-/// All entries are dropped after this time. Otherwise each idle group would keep those of a follower that is down.
-const KEPT_FOR: Duration = Duration::from_millis(50);
 
 pub(crate) struct Recent<R: Release> {
     /// Entries with consecutive indexes, each with its log id and the number of followers that have not taken it.
@@ -25,45 +18,8 @@ pub(crate) struct Recent<R: Release> {
     end: u64,
     bytes: usize,
     pub(crate) followers: usize,
-    /// Whether a task will call `clear` after `KEPT_FOR`.
+    /// Whether a task will call `expire`.
     will_expire: bool,
-}
-
-impl<R: Release> Link<R> {
-    pub(crate) fn recent(&self) -> MutexGuard<'_, Recent<R>> {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Encodes an append for one follower, and shares that work with the others.
-    pub(crate) fn encode_append(
-        self: &Arc<Self>,
-        message_type: MessageType,
-        append: Append<'_, R>,
-    ) -> Result<Encoded, BoxError> {
-        let last = append.entries.last().filter(|_| !R::data_coder(self.codec.commands).is_bytes);
-        let is_single = append.entries.len() == 1;
-        // The lock is held during encoding, so that the task for a second follower waits and then reuses the result.
-        let mut recent = last.and_then(|last| Some(self.recent()).filter(|it| it.concerns(last)));
-        let encoded = self.codec.append_with(message_type, append, recent.as_deref_mut());
-        if let Some(recent) =
-            recent.as_mut().filter(|it| !it.will_expire && is_single && it.bytes < LONE_BYTES_MIN)
-        {
-            recent.pop();
-        }
-        if recent.is_some_and(|mut it| {
-            !it.entries.is_empty() && !std::mem::replace(&mut it.will_expire, true)
-        }) {
-            let link = Arc::downgrade(self);
-            self.host.runtime.spawn(async move {
-                tokio::time::sleep(KEPT_FOR).await;
-                let Some(link) = link.upgrade() else { return };
-                let recent = &mut *link.recent();
-                recent.clear();
-                recent.will_expire = false;
-            });
-        }
-        encoded
-    }
 }
 
 impl<R: Release> Recent<R> {
@@ -72,7 +28,7 @@ impl<R: Release> Recent<R> {
     }
 
     /// Returns whether an append that ends with this entry may find entries here, or add some.
-    fn concerns(&self, last: &R::Entry) -> bool {
+    pub(crate) fn concerns(&self, last: &R::Entry) -> bool {
         self.followers > 1 && R::split_log_id(&R::entry_id(last)).1 >= self.start()
     }
 
@@ -102,6 +58,20 @@ impl<R: Release> Recent<R> {
             while self.bytes > BYTES_MAX && self.pop().is_some() {}
         }
         Ok(entry)
+    }
+
+    /// Call this after each append. Returns whether the caller must start a timer that calls [`expire`](Self::expire).
+    #[inline]
+    pub(crate) fn needs_timer(&mut self, is_single: bool) -> bool {
+        if !self.will_expire && is_single && self.bytes < LONE_BYTES_MIN {
+            self.pop();
+        }
+        !self.entries.is_empty() && !std::mem::replace(&mut self.will_expire, true)
+    }
+
+    pub(crate) fn expire(&mut self) {
+        self.clear();
+        self.will_expire = false;
     }
 
     fn clear(&mut self) {

@@ -1,11 +1,11 @@
 //! The appends of one call that wait for their answers.
 
-use crate::calls::{self, Call, Kind, REQUESTS_MAX};
-use crate::deadline::Deadline;
-use crate::release::Release;
-use crate::target::{Fault, Target};
+use super::deadline::Deadline;
+use super::target::{Fault, Target};
+use crate::host::calls::{self, Call, Kind, REQUESTS_MAX};
 use crate::wire::Codec;
 use crate::wire::append::{Append, Encoded, Outcome, REQUEST_BYTES};
+use crate::wire::release::Release;
 use raftwire::raftpb::MessageType;
 use std::collections::VecDeque;
 use std::fmt;

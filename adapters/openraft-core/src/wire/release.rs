@@ -1,7 +1,7 @@
 //! Converts between the types of a release of openraft and their parts.
 
+use super::id::NodeId;
 use crate::format::Coder;
-use crate::id::NodeId;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,7 @@
 //! The addresses of the nodes that the groups of a host have named.
 
 use crate::error::ErrorKind;
-use crate::id::{NodeId, member};
+use crate::wire::id::{NodeId, member};
 use raftwire::raftpb::Message;
 use raftwire::transport::{PeerUrl, Transport, TransportError};
 use raftwire::{GroupId, MemberId};

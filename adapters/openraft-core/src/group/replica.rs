@@ -3,9 +3,10 @@
 //! Each replica takes its requests in a group of the transport that is only its own: its inbox. So a request for a replaced
 //! replica finds no handler, and cannot reach the successor. Answers travel in the raft's group, and their call number is unique.
 
-use crate::id::{member, member_id, member_of};
-use crate::link::{Idle, Link};
-use crate::release::Release;
+use super::link::{Idle, Link};
+use crate::format::BoxError;
+use crate::wire::id::{member, member_id, member_of};
+use crate::wire::release::Release;
 use raftwire::raftpb::Message;
 use raftwire::{GroupId, MemberId};
 use std::collections::BTreeMap;
@@ -122,7 +123,7 @@ impl<R: Release> Link<R> {
     /// Returns the node that the vote in a request of `peer` must name, as a member.
     ///
     /// The membership cannot tell which host may speak for a replica, because a new or lagging node lacks the current one.
-    pub fn sender(&self, peer: MemberId, request: &Message) -> Result<MemberId, crate::BoxError> {
+    pub fn sender(&self, peer: MemberId, request: &Message) -> Result<MemberId, BoxError> {
         match (self.replica.get(), member_id(request.from.0)) {
             (None, _) => Ok(peer),
             (Some(replica), sender) if sender != replica.own => Ok(sender),

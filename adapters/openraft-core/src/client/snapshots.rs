@@ -1,11 +1,11 @@
 //! Sends and installs a snapshot. It has no deadline of its own: the transport ends a transfer that stands still.
 
-use crate::calls::Kind;
+use super::target::{Fault, Target};
 use crate::format::BoxError;
-use crate::link::{Caller, Link};
-use crate::release::Release;
-use crate::target::{Fault, Target};
+use crate::group::link::{Caller, Link};
+use crate::host::calls::Kind;
 use crate::wire::Codec;
+use crate::wire::release::Release;
 use raftwire::raftpb::Message;
 use raftwire::transport::{Alarm, SentSnapshot, SnapshotBody, SnapshotReader};
 use std::io;

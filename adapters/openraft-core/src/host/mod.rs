@@ -1,15 +1,26 @@
-//! The port and the connections of a process.
+//! The port and the connections of a process, which all its groups share.
+//!
+//! Nothing here depends on the types of a raft.
 
-use crate::config::{HostConfig, adjust};
-use crate::directory::Directory;
-use crate::fallback::Fallback;
-use crate::groups::Groups;
+#[doc(hidden)]
+pub(crate) mod calls;
+pub(crate) mod config;
+mod directory;
+mod fallback;
+#[doc(hidden)]
+pub(crate) mod groups;
+pub(crate) mod method;
+
 use crate::wire::forwarded::{Answer, READ, REST, WRITE, WRITES};
 use bytes::Bytes;
+use config::{HostConfig, adjust};
+use directory::Directory;
+use fallback::Fallback;
+use groups::Groups;
 use raftwire::raftpb::Message;
 use raftwire::transport::{
-    Call, Cleartext, GroupRouter, PeerUrl, SnapshotLimits, Transport, TransportConfig,
-    TransportError,
+    Call, CallError, CallErrorKind, Cleartext, GroupRouter, PeerUrl, SnapshotLimits, Transport,
+    TransportConfig, TransportError,
 };
 use raftwire::{ClusterId, GroupId, MemberId};
 use std::io;
@@ -18,6 +29,7 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 
 /// The inside of the `Host` of each adapter, which documents the methods.
+#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Host {
     pub id: MemberId,
@@ -122,6 +134,18 @@ impl Host {
     /// Call this for each valid request for a vote.
     pub fn hear_candidate(&self, peer: MemberId) {
         self.directory.hear_candidate(peer);
+    }
+
+    /// Returns whether a call to `member` is useless. Only a peer is dialed again and again, so only its verdict is current.
+    pub(crate) fn is_old_peer(&self, member: MemberId) -> bool {
+        self.transport.is_old_peer(member) == Some(true) && self.transport.peer(member).is_some()
+    }
+
+    /// Returns whether a call was not sent because its node is old.
+    pub(crate) fn has_met_old_peer(&self, error: &CallError) -> bool {
+        matches!(error.kind, CallErrorKind::Connection(_))
+            && !error.may_have_run
+            && self.transport.is_old_peer(error.peer) == Some(true)
     }
 
     pub fn remove(&self, group: GroupId) {

@@ -2,19 +2,14 @@
 //!
 //! openraft makes no new request for that follower meanwhile. So its next request has all the new entries.
 
-use crate::flight::Flight;
-use crate::release::Release;
-use crate::target::Target;
+use super::flight::Flight;
+use super::target::Target;
 use crate::wire::append::{Append, next_index};
+use crate::wire::release::Release;
 use raftwire::transport::Deferral;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 use tokio::time::Instant;
-
-/// Deferral needs a log that keeps at least this many entries after a snapshot. This is openraft's default.
-///
-/// With fewer entries, a deferred follower might need a snapshot.
-pub(crate) const KEPT_ENTRIES_MIN: u64 = 1000;
 
 #[derive(Debug, Default)]
 pub struct Straggler(Deferral);

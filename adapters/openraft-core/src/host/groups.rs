@@ -1,6 +1,6 @@
 //! The groups of a host.
 
-use crate::calls::Calls;
+use super::calls::Calls;
 use crate::format::BoxError;
 use bytes::Bytes;
 use raftwire::GroupId;

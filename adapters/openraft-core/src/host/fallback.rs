@@ -1,6 +1,6 @@
 //! Handles what belongs to no group of a host, so that a caller learns why its call has failed.
 
-use crate::groups::{Groups, no_replica};
+use super::groups::{Groups, no_replica};
 use crate::wire;
 use raftwire::raftpb::Message;
 use raftwire::transport::{Direction, Event, MessageHandler, StreamKind, Transport};

@@ -3,8 +3,8 @@
 //! To send an append again on a connection that works only delays it. So this deadline is for answers that never come.
 //! The transport notices a connection that stands still, and ends it.
 
-use crate::release::Release;
-use crate::target::Target;
+use super::target::Target;
+use crate::wire::release::Release;
 use raftwire::transport::{Alarm, StreamKind};
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};

@@ -2,12 +2,9 @@
 //!
 //! Only the transport's probe decides. A request that fails is never sent again over the other network.
 
-use crate::groups::BoxFuture;
-use crate::host::Host;
-use crate::release::Release;
-use crate::target::{Fault, Target};
-use raftwire::MemberId;
-use raftwire::transport::{CallError, CallErrorKind};
+use super::target::{Fault, Target};
+use crate::host::groups::BoxFuture;
+use crate::wire::release::Release;
 use std::fmt;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -87,20 +84,6 @@ impl<R: Release> Target<R> {
             let network = if was_old { "the old network" } else { "raftwire" };
             Fault::Broken(format!("node {node}: it has left {network}"))
         }
-    }
-}
-
-impl Host {
-    /// Returns whether a call to `member` is useless. Only a peer is dialed again and again, so only its verdict is current.
-    pub(crate) fn is_old_peer(&self, member: MemberId) -> bool {
-        self.transport.is_old_peer(member) == Some(true) && self.transport.peer(member).is_some()
-    }
-
-    /// Returns whether a call was not sent because its node is old.
-    pub(crate) fn has_met_old_peer(&self, error: &CallError) -> bool {
-        matches!(error.kind, CallErrorKind::Connection(_))
-            && !error.may_have_run
-            && self.transport.is_old_peer(error.peer) == Some(true)
     }
 }
 

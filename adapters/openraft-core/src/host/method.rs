@@ -1,10 +1,10 @@
 //! An application's own calls between nodes.
 
-use crate::config::HostConfig;
+use super::Host;
+use super::config::HostConfig;
 use crate::error::{Error, ErrorKind};
 use crate::format::{BoxError, Coder, Format};
-use crate::host::Host;
-use crate::id::NodeId;
+use crate::wire::id::NodeId;
 use bytes::Bytes;
 use raftwire::transport::{CallError, call_address};
 use std::fmt::{self, Display};

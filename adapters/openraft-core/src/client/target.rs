@@ -1,13 +1,13 @@
 //! The node that a client of openraft calls.
 
-use crate::calls::{Call, Kind};
 use crate::format::BoxError;
-use crate::id::{from_number, member_id};
-use crate::link::Link;
-use crate::places::Places;
-use crate::release::Release;
-use crate::replica::Route;
-use crate::throttle::Throttle;
+use crate::group::link::Link;
+use crate::group::places::Places;
+use crate::group::replica::Route;
+use crate::group::throttle::Throttle;
+use crate::host::calls::{Call, Kind};
+use crate::wire::id::{from_number, member_id};
+use crate::wire::release::Release;
 use crate::wire::{self, Codec};
 use raftwire::raftpb::Message;
 use raftwire::transport::{Alarm, SendError};

@@ -3,9 +3,9 @@
 //! openraft lets such a leader go on in its old term. It takes the commit index from the store, which need not save it. So
 //! the index may be older than an acknowledged write, until the leader has committed its log again.
 
+use super::Local;
 use crate::format::BoxError;
-use crate::forwarder::Local;
-use crate::release::Release;
+use crate::wire::release::Release;
 use tokio::sync::OnceCell;
 
 /// The last log id that a node had when it started.
