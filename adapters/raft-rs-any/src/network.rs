@@ -142,6 +142,9 @@ impl<R: RaftCrate> Network<R> {
     ///
     /// If the transport refuses a message, an input reports the receiver as unreachable or the snapshot as failed.
     /// If several successful append responses follow each other, only the last one is sent.
+    ///
+    /// Entries that are already on their way to a follower are not sent again. If raft-rs sends more appends than the queue
+    /// holds, it is told to continue when the queue has drained. So its limits for appends may have any values.
     pub fn send(&self, messages: impl IntoIterator<Item = R::Message>) {
         self.send_all(messages, |_| false);
     }
@@ -220,8 +223,7 @@ impl<R: RaftCrate> Network<R> {
         let head = message.head();
         let sent = match head.message_type {
             MessageType::SNAP => self.post_snapshot(host, message, SnapshotBody::empty()).map(drop),
-            _ if may_wait => burst.send_to_straggler(host, message),
-            _ => burst.send_in(self.group, host, message),
+            _ => burst.send_for_raft_rs(self.group, host, message, may_wait),
         };
         if sent.is_err() {
             self.inbox.report_unsent(&head);

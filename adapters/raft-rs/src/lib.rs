@@ -181,6 +181,9 @@ impl<F> fmt::Debug for Inbox<F> {
 /// If the transport refuses a message, the node learns that the peer is unreachable or that the snapshot has failed.
 /// Appends to a follower outside the quorum may be [deferred](TransportConfig::defers_appends).
 /// If several successful append responses follow each other, only the last one is sent.
+///
+/// Entries that are already on their way to a follower are not sent again. If raft-rs sends more appends than the queue
+/// holds, it is told to continue when the queue has drained. So its limits for appends may have any values.
 pub fn send<S: Storage>(
     transport: &Transport<Message>,
     node: &mut RawNode<S>,
@@ -188,11 +191,7 @@ pub fn send<S: Storage>(
 ) {
     let send =
         |burst: &Burst<'_, _>, node: &mut RawNode<S>, message: &mut Message, may_wait: bool| {
-            if !may_wait {
-                send_one(burst, GroupId(0), node, message);
-            } else if burst.send_to_straggler(MemberId(message.to), message).is_err() {
-                node.report_unreachable(message.to);
-            }
+            send_one(burst, GroupId(0), node, message, may_wait);
         };
     let is_straggler = |node: &RawNode<S>, follower| __is_straggler!(raft, node, follower);
     send_by_peer(transport, node, messages, Message::head, is_straggler, send);
@@ -209,7 +208,7 @@ pub fn send_in<S: Storage>(
     messages: impl IntoIterator<Item = Message>,
 ) {
     for message in messages {
-        send_one(burst, group, node, &message);
+        send_one(burst, group, node, &message, false);
     }
 }
 
@@ -218,6 +217,7 @@ fn send_one<S: Storage>(
     group: GroupId,
     node: &mut RawNode<S>,
     message: &Message,
+    may_wait: bool,
 ) {
     let peer = MemberId(message.to);
     if message.msg_type == MessageType::MsgSnapshot {
@@ -225,7 +225,7 @@ fn send_one<S: Storage>(
         if burst.transport().send_snapshot_in(group, peer, message, body).is_err() {
             node.report_snapshot(peer.0, SnapshotStatus::Failure);
         }
-    } else if burst.send_in(group, peer, message).is_err() {
+    } else if burst.send_for_raft_rs(group, peer, message, may_wait).is_err() {
         node.report_unreachable(peer.0);
     }
 }

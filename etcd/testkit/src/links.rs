@@ -2,9 +2,12 @@
 //!
 //! Each node has one outgoing link. Its connections share it, as TCP connections do.
 
-use raftwire::raftpb::Message;
-use raftwire::transport::{BoxSocket, Dial, DialFuture, PeerUrl, Transport, TransportConfig};
+use raftwire::transport::{
+    BoxSocket, Dial, DialFuture, PeerUrl, Transport, TransportConfig, TransportError,
+    TransportMessage,
+};
 use std::collections::HashMap;
+use std::fmt::Debug;
 use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -28,9 +31,20 @@ struct Shared {
     held: watch::Sender<HashMap<(u64, u64), Instant>>,
 }
 
+/// Passes a connection to a transport, whatever its type of messages is.
+trait Accept: Debug + Send + Sync {
+    fn pass(&self, socket: BoxSocket) -> Result<(), TransportError>;
+}
+
+impl<M: TransportMessage> Accept for Transport<M> {
+    fn pass(&self, socket: BoxSocket) -> Result<(), TransportError> {
+        self.accept(socket, None)
+    }
+}
+
 #[derive(Debug)]
 struct Node {
-    transport: Transport<Message>,
+    transport: Arc<dyn Accept>,
     busy_until: Instant,
     sent_bytes: usize,
 }
@@ -41,9 +55,15 @@ impl Links {
     /// Returns a network in which each node sends at this rate, and each byte then travels for `delay`.
     #[must_use]
     pub fn new(megabits: u32, delay: Duration) -> Self {
+        Self::with_rate(megabits * 125_000, delay)
+    }
+
+    /// Does what [`new`](Self::new) does, for a rate in bytes.
+    #[must_use]
+    pub fn with_rate(bytes_per_second: u32, delay: Duration) -> Self {
         crate::deadline();
         let (nodes, held) = (Mutex::default(), watch::Sender::default());
-        Self(Arc::new(Shared { bytes_per_second: megabits * 125_000, delay, nodes, held }))
+        Self(Arc::new(Shared { bytes_per_second, delay, nodes, held }))
     }
 
     /// Returns the address of a node. Its port is its id.
@@ -59,9 +79,12 @@ impl Links {
     }
 
     /// Passes the connections for `node` to its transport.
-    pub fn plug(&self, node: u64, transport: &Transport<Message>) {
-        let plugged =
-            Node { transport: transport.clone(), busy_until: Instant::now(), sent_bytes: 0 };
+    pub fn plug<M: TransportMessage>(&self, node: u64, transport: &Transport<M>) {
+        let plugged = Node {
+            transport: Arc::new(transport.clone()),
+            busy_until: Instant::now(),
+            sent_bytes: 0,
+        };
         self.0.nodes.lock().unwrap().insert(node, plugged);
     }
 
@@ -142,7 +165,7 @@ impl Dial for Dialer {
         Box::pin(async move {
             let ((dialed, near), (accepted, far)) = (duplex(SOCKET_BYTES), duplex(SOCKET_BYTES));
             let transport = transport.ok_or(io::ErrorKind::ConnectionRefused)?;
-            transport.accept(Box::new(accepted), None).map_err(io::Error::other)?;
+            transport.pass(Box::new(accepted)).map_err(io::Error::other)?;
             let ((near_input, near_output), (far_input, far_output)) = (split(near), split(far));
             tokio::spawn(links.clone().carry((from, to), near_input, far_output));
             tokio::spawn(links.carry((to, from), far_input, near_output));

@@ -2,9 +2,9 @@
 //!
 //! A burst holds no message. Each one goes into its queue in `send` at once.
 
-use crate::raftpb::RaftMessage;
+use crate::raftpb::{MessageType, RaftMessage};
 use crate::transport::send::Sending;
-use crate::transport::{SendError, StreamKind, Transport};
+use crate::transport::{MessageClass, SendError, StreamKind, Transport};
 use crate::{GroupId, MemberId};
 use std::fmt;
 
@@ -31,7 +31,33 @@ impl<M: RaftMessage> Burst<'_, M> {
         let is_deferred = peers
             .find(peer)
             .is_some_and(|peer| peer.may_defer() && peer.queue(StreamKind::MsgApp).defer(message));
-        peers.send(peer, message, Sending { group: GroupId(0), wakes: false, is_deferred })
+        peers.send(peer, message, Sending { wakes: false, is_deferred, ..Sending::of(GroupId(0)) })
+    }
+
+    /// Sends a message of raft-rs, without entries that are already on their way. With `may_wait`, an append may be delayed.
+    #[doc(hidden)]
+    pub fn send_for_raft_rs(
+        &self,
+        group: GroupId,
+        to: MemberId,
+        message: &M,
+        may_wait: bool,
+    ) -> Result<(), SendError> {
+        let peer = || self.transport.peers.receiver(to).ok_or(SendError::UnknownPeer);
+        match message.head().message_type {
+            MessageType::APP => {
+                let peer = peer()?;
+                let is_deferred =
+                    may_wait && peer.may_defer() && peer.queue(StreamKind::MsgApp).defer(message);
+                let sending = Sending { wakes: false, is_deferred, ..Sending::of(group) };
+                let sent = peer.repeats.send(&peer, message, sending);
+                return sent
+                    .inspect_err(|error| peer.drops.refused(to, MessageClass::Append, *error));
+            }
+            MessageType::HEARTBEAT => peer()?.repeats.expect(),
+            _ => {}
+        }
+        self.send_in(group, to, message)
     }
 
     /// Returns the transport of this burst.

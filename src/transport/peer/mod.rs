@@ -6,12 +6,14 @@ pub(crate) mod failures;
 pub(crate) mod old_peers;
 pub(crate) mod peer_status;
 pub(crate) mod peers;
+mod repeats;
 pub(crate) mod snapshot_places;
 
 use crate::raftpb::RaftMessage;
 use crate::transport::calls::PeerCalls;
 use crate::transport::peer::old_peers::Verdict;
 use crate::transport::peer::peer_status::PeerStatus;
+use crate::transport::peer::repeats::Repeats;
 use crate::transport::peer::snapshot_places::SnapshotPlaces;
 use crate::transport::protocol::url::UrlPicker;
 use crate::transport::report::drops::Drops;
@@ -77,6 +79,7 @@ pub(crate) struct Peer {
     pipeline: [SendQueue; 3],
     routes: [Route; 3],
     pub(crate) pipeline_counters: StreamCounters,
+    pub(crate) repeats: Repeats,
     /// The highest term in which this member has answered the appends of the peer. 0 if there is none.
     #[cfg(feature = "etcd-2")]
     term: AtomicU64,
@@ -161,6 +164,7 @@ impl Peer {
             pipeline: PipelineLane::ALL.map(|_| SendQueue::new(false, config.queue)),
             routes: PipelineLane::ALL.map(Route::new),
             pipeline_counters: StreamCounters::default(),
+            repeats: Repeats::default(),
             #[cfg(feature = "etcd-2")]
             term: AtomicU64::new(0),
             #[cfg(feature = "etcd-2")]

@@ -148,11 +148,13 @@ pub(crate) struct Sending {
     pub(crate) wakes: bool,
     /// Whether the message may be [delayed](SendQueue::defer). If false, earlier delayed messages are also sent now.
     pub(crate) is_deferred: bool,
+    /// Whether a full queue accepts the message too. The caller limits the number and size of such messages.
+    pub(crate) ignores_limits: bool,
 }
 
 impl Sending {
     pub(crate) const fn of(group: GroupId) -> Self {
-        Self { group, wakes: true, is_deferred: false }
+        Self { group, wakes: true, is_deferred: false, ignores_limits: false }
     }
 }
 
@@ -235,7 +237,7 @@ impl SendQueue {
         &self,
         message: &M,
         class: MessageClass,
-        Sending { group, wakes, is_deferred }: Sending,
+        Sending { group, wakes, is_deferred, ignores_limits }: Sending,
         flushed: Option<oneshot::Receiver<()>>,
     ) -> Result<(), SendError> {
         let mut guard = self.state();
@@ -246,7 +248,10 @@ impl SendQueue {
         let Some(connection) = &mut state.connection else {
             return Err(SendError::NoStream);
         };
-        let lane_index = self.lane_for(&state.lanes, class, group).ok_or(SendError::QueueFull)?;
+        let (lane_index, has_room) = self.lane_for(&state.lanes, class, group);
+        if !has_room && !ignores_limits {
+            return Err(SendError::QueueFull);
+        }
         let urgent_started = state.lanes[URGENT].started;
         let lane = &mut state.lanes[lane_index];
         let level = lane.level;
@@ -273,7 +278,11 @@ impl SendQueue {
         let (mark, encoder_state) = (batch.mark(), encoder.state());
         let result = match batch.put(is_behind, |queue| encoder.encode(group, message, queue)) {
             // A message that exceeds the limit by itself is accepted if the lane is empty.
-            Ok(bytes) if level.messages > 0 && level.bytes + bytes > self.limits.bytes_max => {
+            Ok(bytes)
+                if level.messages > 0
+                    && level.bytes + bytes > self.limits.bytes_max
+                    && !ignores_limits =>
+            {
                 batch.rollback(mark);
                 encoder.restore(encoder_state);
                 Err(SendError::QueueFull)
@@ -329,14 +338,14 @@ impl SendQueue {
         Ok(())
     }
 
-    /// Returns the lane of a message, or `None` if that lane has no room.
+    /// Returns the lane of a message, and whether that lane has room.
     #[inline]
-    fn lane_for(&self, lanes: &[Lane; 2], class: MessageClass, group: GroupId) -> Option<usize> {
+    fn lane_for(&self, lanes: &[Lane; 2], class: MessageClass, group: GroupId) -> (usize, bool) {
         let limits = &self.limits;
         let mut lane = if self.has_bulk_lane && class.is_bulk() { BULK } else { URGENT };
         if !self.has_groups {
             let QueueLevel { messages, bytes } = lanes[lane].level;
-            return (messages < limits.messages_max && bytes < limits.bytes_max).then_some(lane);
+            return (lane, messages < limits.messages_max && bytes < limits.bytes_max);
         }
         let mut share = lanes[lane].shares.of(group);
         if !self.has_bulk_lane {
@@ -346,7 +355,7 @@ impl SendQueue {
                 (lane, share) = (BULK, bulk_share);
             }
         }
-        share.has_room(lanes[lane].level, limits).then_some(lane)
+        (lane, share.has_room(lanes[lane].level, limits))
     }
 
     /// Wakes the writer if it is idle and the messages of a burst wait.

@@ -397,6 +397,9 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
                         self.counters.rejected();
                         continue;
                     }
+                    if head.reject {
+                        self.peer.repeats.rejected(group.unwrap_or(GroupId(0)), &head);
+                    }
                     has_request |=
                         matches!(class, MessageClass::Proposal | MessageClass::ReadIndex);
                     match (group, class) {

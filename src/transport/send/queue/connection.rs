@@ -138,6 +138,11 @@ impl SendQueue {
         self.state().closed == Some(Close::WhenWritten)
     }
 
+    /// Returns the number of the attached connection.
+    pub(crate) fn connection(&self) -> Option<u64> {
+        Some(self.attached.load(Ordering::Acquire)).filter(|number| *number != 0)
+    }
+
     /// Whether any connection is attached.
     pub(crate) fn is_open(&self) -> bool {
         self.attached.load(Ordering::Acquire) != 0
