@@ -16,6 +16,7 @@ use openraft::raft::{
 };
 use openraft::type_config::alias::SnapshotOf;
 use raftwire::raftpb::MessageType;
+use raftwire::transport::SnapshotBody;
 use raftwire_openraft_core::internal::{Ballot, Codec, Target};
 use std::fmt;
 use std::sync::Arc;
@@ -133,8 +134,8 @@ impl<C: RaftTypes, D: Data + 'static> RaftNetworkV2<C> for Client<C, D> {
         let send = async {
             let request = target.link.codec.snapshot_request(&vote, wire::meta(snapshot.meta));
             let request = request.map_err(|error| target.unreachable(error))?;
-            let body = self.snapshots.body(snapshot.snapshot).await;
-            let body = body.map_err(|error| target.unreachable(error))?;
+            let (snapshots, data) = (self.snapshots.clone(), snapshot.snapshot);
+            let body = SnapshotBody::later(async move { snapshots.body(data).await });
             let within = option.soft_ttl();
             target.send_snapshot(request, body, within, Codec::read_vote_answer, |_| false).await
         };

@@ -75,7 +75,7 @@
 //! Appends and snapshots have no fixed deadline. They fail when nothing moves. Votes and transfers keep openraft's timeouts.
 //! The deadline of a heartbeat grows with the round trip, up to 5 s.
 //!
-//! A node has 2 minutes to install a snapshot. [`Timeouts::snapshot`](transport::Timeouts::snapshot) changes that.
+//! A node may take any time to install a snapshot. [`Timeouts::snapshot`](transport::Timeouts::snapshot) names the exceptions.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]

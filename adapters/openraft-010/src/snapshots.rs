@@ -16,6 +16,7 @@ impl<C: RaftTypes> Network<C, Bytes> {
     /// Sends and receives snapshots with your functions, so their data may have any type.
     ///
     /// Call this directly on the host's new network. `send` returns the bytes of a snapshot, and the body's reader may block.
+    /// It is called once the node is reachable and has room. Both may take any time.
     ///
     /// `receive` runs on a thread that may block, also in `Handle::current().block_on`. Its reader ends only if the snapshot is
     /// complete, and fails otherwise. Two calls may overlap, so give each one its own file. The leader gets the text of an error.

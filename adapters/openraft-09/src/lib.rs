@@ -78,7 +78,7 @@
 //!
 //! Appends and snapshots have no fixed deadline. They fail when nothing moves. Heartbeats and votes keep openraft's timeouts.
 //!
-//! A node has 2 minutes to install a snapshot. [`Timeouts::snapshot`](transport::Timeouts::snapshot) changes that.
+//! A node may take any time to install a snapshot. [`Timeouts::snapshot`](transport::Timeouts::snapshot) names the exceptions.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]

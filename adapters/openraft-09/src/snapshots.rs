@@ -241,7 +241,7 @@ impl<C: RaftTypes<SnapshotData: SnapshotData>> Snapshots<C> for Full {
         option: RPCOption,
     ) -> Result<Vote<C::NodeId>, Fault<C::NodeId>> {
         let target = &client.target;
-        let body = snapshot.into_body().map_err(|error| target.unreachable(error))?;
+        let body = SnapshotBody::later(async { snapshot.into_body() });
         Ok(transfer(target, (&vote, &meta), (WHOLE, 0), body, &option).await?.0.vote)
     }
 

@@ -143,7 +143,9 @@ impl Model {
         match flaw {
             Flaw::Cut(more) => return if more > PART_BYTES_MAX { 400 } else { 422 },
             _ if body.is_empty() != (kind == "end") => return 400,
-            Flaw::Repeated if (1..=bytes.len()).contains(&body.len()) => return 204,
+            Flaw::Repeated if (1..=bytes.len()).contains(&body.len()) => {
+                return outcome.unwrap_or(204);
+            }
             Flaw::Repeated if !bytes.is_empty() => return 409,
             Flaw::Gap(_) => return 409,
             Flaw::Checksum => return 422,

@@ -8,8 +8,12 @@ use rustc_hash::FxHashMap;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::task::{Context, Poll, ready};
 use std::{fmt, io};
+use tokio::sync::watch;
 
 type Handler<M> = Arc<dyn MessageHandler<M>>;
+
+/// The handler of each group, and a channel whose closing ends the snapshots that the handler receives.
+type Groups<M> = FxHashMap<GroupId, (Handler<M>, watch::Sender<()>)>;
 
 /// The handler of a transport [with groups](crate::transport::TransportConfig::has_groups). Each group has a handler of its
 /// own, which is written as for a transport without groups.
@@ -36,7 +40,7 @@ type Handler<M> = Arc<dyn MessageHandler<M>>;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub struct GroupRouter<M> {
-    groups: RwLock<FxHashMap<GroupId, Handler<M>>>,
+    groups: RwLock<Groups<M>>,
     fallback: Option<Handler<M>>,
 }
 
@@ -55,31 +59,38 @@ impl<M> GroupRouter<M> {
         Self { groups: RwLock::default(), fallback: Some(fallback) }
     }
 
-    /// Sets the handler of a group, and returns the one that it had.
+    /// Sets the handler of a group, and returns the one that it had. The snapshots that arrive for that one fail.
     pub fn insert(
         &self,
         group: GroupId,
         handler: Arc<dyn MessageHandler<M>>,
     ) -> Option<Arc<dyn MessageHandler<M>>> {
-        self.write().insert(group, handler)
+        self.write().insert(group, (handler, watch::Sender::new(()))).map(|(old, _)| old)
     }
 
     /// Removes and returns the handler of a group. On another thread, it may still get a last call.
+    ///
+    /// The snapshots that arrive for the group fail.
     pub fn remove(&self, group: GroupId) -> Option<Arc<dyn MessageHandler<M>>> {
-        self.write().remove(&group)
+        self.write().remove(&group).map(|(old, _)| old)
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, FxHashMap<GroupId, Handler<M>>> {
+    fn read(&self) -> RwLockReadGuard<'_, Groups<M>> {
         self.groups.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, FxHashMap<GroupId, Handler<M>>> {
+    fn write(&self) -> RwLockWriteGuard<'_, Groups<M>> {
         self.groups.write().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns a clone, so that the handler runs without the lock and may insert or remove groups.
     fn find(&self, group: GroupId) -> Option<Handler<M>> {
-        self.read().get(&group).cloned()
+        self.read().get(&group).map(|(handler, _)| handler.clone())
+    }
+
+    fn for_snapshot(&self, group: GroupId) -> io::Result<Handler<M>> {
+        let unknown = || io::Error::new(io::ErrorKind::NotFound, format!("no group {group}"));
+        self.find(group).or_else(|| self.fallback.clone()).ok_or_else(unknown)
     }
 }
 
@@ -102,10 +113,12 @@ impl<M: 'static> MessageHandler<M> for GroupRouter<M> {
         snapshot: &M,
         database: &mut SnapshotReader,
     ) -> io::Result<()> {
-        let group = database.group();
-        let unknown = || io::Error::new(io::ErrorKind::NotFound, format!("no group {group}"));
-        let handler = self.find(group).or_else(|| self.fallback.clone()).ok_or_else(unknown)?;
-        handler.save_snapshot(from, snapshot, database)
+        self.for_snapshot(database.group())?.save_snapshot(from, snapshot, database)
+    }
+
+    fn expect_snapshot(&self, group: GroupId) -> io::Result<Option<watch::Receiver<()>>> {
+        let end = self.read().get(&group).map(|(_, end)| end.subscribe());
+        self.for_snapshot(group)?.expect_snapshot(group).map(|_| end)
     }
 
     fn event(&self, event: &Event<'_>) {
@@ -116,7 +129,9 @@ impl<M: 'static> MessageHandler<M> for GroupRouter<M> {
             Event::SnapshotWritten { group, .. } | Event::SnapshotLost { group, .. } => {
                 self.find(*group).into_iter().collect()
             }
-            Event::Lost { .. } | Event::Gone { .. } => self.read().values().cloned().collect(),
+            Event::Lost { .. } | Event::Gone { .. } => {
+                self.read().values().map(|(handler, _)| handler.clone()).collect()
+            }
             _ => Vec::new(),
         };
         handlers.iter().chain(&self.fallback).for_each(|handler| handler.event(event));

@@ -7,6 +7,7 @@ use crate::transport::{Event, MessageClass, SnapshotReader};
 use crate::{GroupId, MemberId};
 use std::io;
 use std::task::{Context, Poll};
+use tokio::sync::watch;
 
 /// A message type that a transport can carry: messages and entries may move between threads.
 pub trait TransportMessage: RaftMessage<Entry: Send> + Send + 'static {}
@@ -96,6 +97,13 @@ pub trait MessageHandler<M>: Send + Sync + 'static {
     ) -> io::Result<()> {
         let _ = (from, snapshot, database);
         Err(io::Error::new(io::ErrorKind::Unsupported, "this member accepts no snapshots"))
+    }
+
+    /// Refuses a snapshot of `group` before its first byte, or returns a channel whose closing ends that snapshot.
+    #[doc(hidden)]
+    fn expect_snapshot(&self, group: GroupId) -> io::Result<Option<watch::Receiver<()>>> {
+        let _ = group;
+        Ok(None)
     }
 
     /// Handles an event of a stream or of sent messages. Does nothing by default.

@@ -9,6 +9,9 @@ use std::pin::Pin;
 use tokio::io::AsyncRead;
 
 /// The database that [`send_snapshot`](crate::transport::Transport::send_snapshot) sends after the `MsgSnap`.
+///
+/// Its reader may take any time. But a peer of release 0.1.5 or earlier gives up after 35 s without data. A snapshot that is not sent
+/// [in parts](crate::transport::SnapshotLimits::sends_parts) may pause only for the peer's read timeout once it has begun.
 pub struct SnapshotBody {
     pub(crate) source: Source,
     /// The exact length, if it is known.
@@ -20,6 +23,7 @@ pub(crate) enum Source {
     File(File),
     Reader(Box<dyn Read + Send>),
     Async(Pin<Box<dyn AsyncRead + Send>>),
+    Later(Pin<Box<dyn Future<Output = io::Result<SnapshotBody>> + Send>>),
 }
 
 impl SnapshotBody {
@@ -33,8 +37,7 @@ impl SnapshotBody {
 
     /// Sends what `reader` returns until its end, for a body whose length is not known in advance.
     ///
-    /// A reader that cannot finish must return an error. Otherwise the peer takes the part for the whole. Any reader must
-    /// return 256 KiB within the [write timeout](crate::transport::Timeouts::write), or the snapshot is lost.
+    /// A reader that cannot finish must return an error. Otherwise the peer takes the part for the whole.
     pub fn until_end(reader: impl Read + Send + 'static) -> Self {
         Self { source: Source::Reader(Box::new(reader)), bytes: None }
     }
@@ -45,6 +48,12 @@ impl SnapshotBody {
     /// [`uses_threads`](crate::transport::SnapshotLimits::uses_threads) is off.
     pub fn from_async(reader: impl AsyncRead + Send + 'static, bytes: Option<u64>) -> Self {
         Self { source: Source::Async(Box::pin(reader)), bytes }
+    }
+
+    /// Sends the body that `build` returns. The transport polls `build` only once the peer can take the snapshot.
+    #[doc(hidden)]
+    pub fn later(build: impl Future<Output = io::Result<Self>> + Send + 'static) -> Self {
+        Self { source: Source::Later(Box::pin(build)), bytes: None }
     }
 
     /// Sends no database, because the message contains the whole snapshot.

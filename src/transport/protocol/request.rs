@@ -120,11 +120,13 @@ pub(crate) fn part_head(
 }
 
 /// Adds the header for compression to the head of a request, if `compresses`.
-pub(crate) fn with_compression(mut head: Vec<u8>, compresses: bool) -> Vec<u8> {
-    if compresses {
-        head.truncate(head.len() - b"\r\n".len());
-        head.extend_from_slice(format!("{COMPRESSION}: {ZSTD}\r\n\r\n").as_bytes());
-    }
+pub(crate) fn with_compression(head: Vec<u8>, compresses: bool) -> Vec<u8> {
+    if compresses { with_header(head, COMPRESSION, ZSTD) } else { head }
+}
+
+pub(crate) fn with_header(mut head: Vec<u8>, name: &str, value: &str) -> Vec<u8> {
+    head.truncate(head.len() - b"\r\n".len());
+    head.extend_from_slice(format!("{name}: {value}\r\n\r\n").as_bytes());
     head
 }
 

@@ -102,6 +102,7 @@ impl HttpResponse {
 const fn reason(status: u16) -> &'static str {
     match status {
         200 => "OK",
+        202 => "Accepted",
         204 => "No Content",
         301 => "Moved Permanently",
         307 => "Temporary Redirect",

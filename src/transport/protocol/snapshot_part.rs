@@ -20,6 +20,12 @@ use std::fmt;
 /// A request has a [`PartHead`] in this header. A response has it to show that the server knows the protocol.
 pub(crate) const SNAPSHOT: &str = "X-Raftwire-Snapshot";
 
+/// Both sides have this header at `open` if they know [`PartKind::Wait`] and [`BUSY`].
+pub(crate) const WAITS: &str = "X-Raftwire-Waits";
+
+/// How many parts may be unanswered. Together they have 8 MiB, which fills 1 Gbit/s at a round trip of 60 ms.
+pub(crate) const WINDOW_PARTS: usize = 32;
+
 /// The longest body of a part.
 ///
 /// The receiver holds a whole part in memory until it has verified the checksum. At this size, the HTTP head and the
@@ -29,11 +35,18 @@ pub(crate) const PART_BYTES_MAX: usize = 256 << 10;
 /// The status for a part whose checksum is wrong. The sender repeats the part.
 pub(crate) const DAMAGED: u16 = 422;
 
+/// The status of a receiver that waits for its handler. It has taken the part, but has no room for a further window.
+///
+/// For the end it means that the snapshot is not saved yet. The sender then repeats the end.
+pub(crate) const BUSY: u16 = 202;
+
 /// What a request does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PartKind {
     Open,
     Part,
+    /// Shows that the sender lives, and asks whether the receiver has room.
+    Wait,
     End,
     Cancel,
 }
@@ -43,13 +56,16 @@ impl PartKind {
         match self {
             Self::Open => "/raftwire/snapshot/open",
             Self::Part => "/raftwire/snapshot/part",
+            Self::Wait => "/raftwire/snapshot/wait",
             Self::End => "/raftwire/snapshot/end",
             Self::Cancel => "/raftwire/snapshot/cancel",
         }
     }
 
     pub(crate) fn of_path(path: &str) -> Option<Self> {
-        [Self::Open, Self::Part, Self::End, Self::Cancel].into_iter().find(|it| it.path() == path)
+        [Self::Open, Self::Part, Self::Wait, Self::End, Self::Cancel]
+            .into_iter()
+            .find(|it| it.path() == path)
     }
 }
 

@@ -335,12 +335,13 @@ pub struct SnapshotLimits {
     pub database_bytes_max: u64,
     /// How many bytes all snapshots together send in a second, at most. No limit by default.
     ///
-    /// The lowest limit is 64 KiB. A receiver gives up a snapshot that gets less than 13 KiB a second.
+    /// The lowest limit is 64 KiB. A receiver may give up a snapshot that gets less than 13 KiB a second.
     pub bytes_per_second: Option<u64>,
     /// Whether snapshots are sent in parts if the peer is raftwire. True by default.
     ///
     /// Each part has a checksum, and a snapshot [continues](Timeouts::resume) after a broken connection. The sender
-    /// keeps up to 8 MiB of it in memory. Otherwise a snapshot is one request, as it always is to etcd.
+    /// keeps up to 8 MiB of it in memory, and the receiver up to 9 MiB.
+    /// Otherwise a snapshot is one request, as it always is to etcd.
     pub sends_parts: bool,
     /// Whether the transport reads and saves snapshots on separate threads. True by default.
     ///
@@ -349,6 +350,9 @@ pub struct SnapshotLimits {
     /// task. Only the reader of [`from_async`](crate::transport::SnapshotBody::from_async) may. The transport receives the whole database into
     /// memory before it calls the handler. `message_bytes_max` limits its size.
     pub uses_threads: bool,
+    /// Whether a snapshot in parts waits for a peer whose application is slow, however long that takes. True by default.
+    #[doc(hidden)]
+    pub waits: bool,
 }
 
 impl Default for SnapshotLimits {
@@ -362,6 +366,7 @@ impl Default for SnapshotLimits {
             bytes_per_second: None,
             sends_parts: true,
             uses_threads: true,
+            waits: true,
         }
     }
 }
@@ -431,7 +436,8 @@ pub struct Timeouts {
     pub probe: Duration,
     /// How long a peer may take to save a snapshot after it has received all of it. 2 minutes by default.
     ///
-    /// If the network fails after the sender has written the last byte, the sender also waits this long.
+    /// It does not limit a snapshot [in parts](SnapshotLimits::sends_parts) between releases after 0.1.5, because the peer
+    /// then reports that it is still saving. Otherwise the sender also waits this long if the network fails after the last byte.
     pub snapshot: Duration,
     /// How long both sides try to continue a snapshot [in parts](SnapshotLimits::sends_parts) after its connection
     /// has broken. 15 s by default. With 0 the snapshot is lost at once.

@@ -3,9 +3,11 @@
 use super::snapshots::{body, database};
 use super::support::*;
 use raftwire::GroupId;
-use raftwire::transport::{ConnectionError, SentSnapshot, SnapshotBody};
+use raftwire::transport::{
+    ConnectionError, MessageHandler, SentSnapshot, SnapshotBody, SnapshotReader,
+};
 use std::io;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 const TWO: MemberId = MemberId(2);
 
@@ -13,8 +15,18 @@ const TWO: MemberId = MemberId(2);
 #[derive(Clone, Copy)]
 enum Fault {
     None,
-    Breaks { every: usize },
-    FlipsABit { every: usize },
+    Breaks {
+        every: usize,
+    },
+    FlipsABit {
+        every: usize,
+    },
+    /// Ends a connection on which member 1 has sent nothing for 10 s.
+    ResetsIdle,
+    /// Takes 1 MiB at once, and passes it on slowly. So the sender sees no progress meanwhile.
+    Slow {
+        kib_per_second: u64,
+    },
 }
 
 /// The way from member 1 to member 2.
@@ -22,6 +34,8 @@ struct Link {
     to: Mutex<Transport<Message>>,
     fault: Fault,
     passed: Arc<AtomicUsize>,
+    /// A dead link drops all bytes from member 1.
+    is_dead: Arc<AtomicBool>,
 }
 
 impl Link {
@@ -33,25 +47,33 @@ impl Link {
 
 impl Dial for Link {
     fn dial(&self, _: &PeerUrl) -> DialFuture {
+        let scale = if let Fault::Slow { .. } = self.fault { 64 } else { 1 };
         let ((near, near_end), (far_end, far)) =
-            (tokio::io::duplex(64 << 10), tokio::io::duplex(64 << 10));
+            (tokio::io::duplex(scale.max(4) * (16 << 10)), tokio::io::duplex(64 << 10));
         let accepted = self.to.lock().unwrap().accept(Box::new(far), None);
-        let (fault, passed) = (self.fault, self.passed.clone());
+        let (fault, passed, is_dead) = (self.fault, self.passed.clone(), self.is_dead.clone());
         tokio::spawn(async move {
             let (mut from_near, mut to_near) = tokio::io::split(near_end);
             let (mut from_far, mut to_far) = tokio::io::split(far_end);
             let forward = async {
-                let mut piece = vec![0; 16 << 10];
-                while let Ok(len @ 1..) = from_near.read(&mut piece).await {
+                let mut piece = vec![0; scale * (16 << 10)];
+                let idle = if let Fault::ResetsIdle = fault { ms(10_000) } else { Duration::MAX };
+                while let Ok(Ok(len @ 1..)) = timeout(idle, from_near.read(&mut piece)).await {
                     let before = passed.fetch_add(len, Relaxed);
                     let is_due = |every| (before + len) / every > before / every;
                     match fault {
+                        _ if is_dead.load(Relaxed) => continue,
                         Fault::Breaks { every } if is_due(every) => return,
                         Fault::FlipsABit { every } if is_due(every) => piece[len - 1] ^= 1,
                         _ => {}
                     }
-                    if to_far.write_all(&piece[..len]).await.is_err() {
-                        return;
+                    for bytes in piece[..len].chunks(16 << 10) {
+                        if to_far.write_all(bytes).await.is_err() {
+                            return;
+                        }
+                        if let Fault::Slow { kib_per_second } = fault {
+                            sleep(ms(bytes.len() as u64 * 1000 / (kib_per_second << 10))).await;
+                        }
                     }
                 }
             };
@@ -73,12 +95,22 @@ fn connect_to(
     fault: Fault,
     set: impl Fn(&mut TransportConfig),
 ) -> (Member, Member, Arc<Link>) {
-    let link = Arc::new(Link { to: two.transport.clone().into(), fault, passed: Arc::default() });
+    let (one, link) = sender_to(&two.transport, fault, set);
+    (one, two, link)
+}
+
+fn sender_to(
+    two: &Transport<Message>,
+    fault: Fault,
+    set: impl Fn(&mut TransportConfig),
+) -> (Member, Arc<Link>) {
+    let (passed, is_dead) = Default::default();
+    let link = Arc::new(Link { to: two.clone().into(), fault, passed, is_dead });
     let mut config = config_with(1, |config| config.redial.wait_min = ms(1));
     set(&mut config);
     let one = Member::dialing(config, link.clone());
     one.transport.add_remote(TWO, &[url("two")]).unwrap();
-    (one, two, link)
+    (one, link)
 }
 
 fn send(member: &Member, body: SnapshotBody) -> SentSnapshot {
@@ -300,4 +332,156 @@ async fn a_peer_that_does_not_know_parts_gets_one_request() {
     send(&one, SnapshotBody::empty()).outcome().await.unwrap_err();
     let lines: Vec<_> = network.requests().into_iter().map(|(_, line)| line).collect();
     assert_eq!(lines, ["POST /raftwire/snapshot/open HTTP/1.1", "POST /raft/snapshot HTTP/1.1"]);
+}
+
+fn without_threads(config: &mut TransportConfig) {
+    config.snapshot_limits.uses_threads = false;
+}
+
+/// Returns a body whose reader waits for so many seconds before each MiB.
+fn pausing(pauses: &'static [u64]) -> SnapshotBody {
+    let (reader, mut writer) = tokio::io::duplex(64 << 10);
+    tokio::spawn(async move {
+        for (seconds, bytes) in pauses.iter().zip(database(pauses.len() << 20).chunks(1 << 20)) {
+            sleep(Duration::from_secs(*seconds)).await;
+            let _ = writer.write_all(bytes).await;
+        }
+    });
+    SnapshotBody::from_async(reader, None)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_may_pause_for_minutes() {
+    for (sends_parts, pauses) in [(true, &[7, 0]), (true, &[200, 300]), (false, &[200, 0])] {
+        let two = Member::of(config_with(2, without_threads));
+        let (one, two, link) = connect_to(two, Fault::ResetsIdle, |config| {
+            config.snapshot_limits.sends_parts = sends_parts;
+        });
+        send(&one, pausing(pauses)).outcome().await.unwrap();
+        assert!(two.recorder.databases() == [Ok(database(2 << 20))], "{pauses:?}");
+        assert!(link.passed.load(Relaxed) < 9 << 18, "{:?}", link.passed);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn both_sides_notice_a_dead_link_while_the_reader_pauses() {
+    let two = Member::of(config_with(2, without_threads));
+    two.transport.add_peer(MemberId(1), &[]).unwrap();
+    let (one, two, link) = connect_to(two, Fault::None, |_| {});
+    let (sent, start) = (send(&one, pausing(&[0, 1000])), Instant::now());
+    sleep(ms(60_000)).await;
+    assert_eq!(two.peer(1).snapshots_received.in_flight, 1);
+    link.is_dead.store(true, Relaxed);
+    sent.outcome().await.unwrap_err();
+    assert!(start.elapsed() < ms(110_000), "{:?}", start.elapsed());
+    tokio::time::sleep_until(start + ms(100_000)).await;
+    assert_eq!(two.peer(1).snapshots_received.in_flight, 0);
+}
+
+/// Starts member 2, which saves each snapshot with `save`.
+fn saving(
+    set: fn(&mut TransportConfig),
+    save: impl Fn(&mut SnapshotReader) -> io::Result<()> + Send + Sync + 'static,
+) -> Transport<Message> {
+    struct Saver<F>(F);
+
+    impl<F> MessageHandler<Message> for Saver<F>
+    where
+        F: Fn(&mut SnapshotReader) -> io::Result<()> + Send + Sync + 'static,
+    {
+        fn message(&self, _: MemberId, _: Message) {}
+
+        fn save_snapshot(
+            &self,
+            _: MemberId,
+            _: &Message,
+            it: &mut SnapshotReader,
+        ) -> io::Result<()> {
+            self.0(it)
+        }
+    }
+
+    let two = Transport::new(config_with(2, set)).unwrap();
+    two.start(Arc::new(Saver(save)), &Handle::current()).unwrap();
+    two
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_may_take_no_bytes_for_minutes() {
+    let lock = Arc::new(tokio::sync::Mutex::new(()));
+    let busy = lock.clone().lock_owned().await;
+    let two = saving(
+        |_| {},
+        move |reader| {
+            drop(lock.blocking_lock());
+            let mut bytes = Vec::new();
+            io::Read::read_to_end(reader, &mut bytes)?;
+            assert!(bytes == database(12 << 20));
+            Ok(())
+        },
+    );
+    let (one, link) = sender_to(&two, Fault::ResetsIdle, without_threads);
+    let sent = send(&one, body(database(12 << 20)));
+    // The paused clock does not move by itself while the handler's thread blocks.
+    for _ in 0..2000 {
+        for _ in 0..10 {
+            tokio::task::yield_now().await;
+        }
+        tokio::time::advance(ms(100)).await;
+    }
+    assert!(link.passed.load(Relaxed) < 11 << 20, "{:?}", link.passed);
+    drop(busy);
+    sent.outcome().await.unwrap();
+    assert!(link.passed.load(Relaxed) < 13 << 20, "{:?}", link.passed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_installation_may_take_minutes_while_the_peer_lives() {
+    for (seconds, dies) in [(45, false), (600, false), (600, true)] {
+        let two = saving(without_threads, move |reader| {
+            reader.wait_for(tokio::spawn(async move {
+                sleep(Duration::from_secs(seconds)).await;
+                Ok(())
+            }));
+            Ok(())
+        });
+        let (one, link) = sender_to(&two, Fault::ResetsIdle, without_threads);
+        let (sent, start) = (send(&one, body(database(1 << 20))), Instant::now());
+        sleep(ms(30_000)).await;
+        link.is_dead.store(dies, Relaxed);
+        assert_eq!(sent.outcome().await.is_err(), dies, "{seconds} s");
+        let expected = if dies { 30..=80 } else { seconds..=seconds };
+        assert!(expected.contains(&start.elapsed().as_secs()), "{:?}", start.elapsed());
+    }
+}
+
+/// A member without `waits` speaks the protocol of release 0.1.5.
+#[tokio::test(start_paused = true)]
+async fn a_member_that_cannot_wait_still_sends_and_receives() {
+    for waits in [[false, true], [true, false]] {
+        let set = |id: usize| {
+            move |config: &mut TransportConfig| {
+                without_threads(config);
+                config.snapshot_limits.waits = waits[id];
+            }
+        };
+        let two = Member::of(config_with(2, set(1)));
+        let (one, two, _) = connect_to(two, Fault::ResetsIdle, set(0));
+        let slowly_built = SnapshotBody::later(async {
+            sleep(ms(100_000)).await;
+            Ok(pausing(&[7, 20]))
+        });
+        send(&one, slowly_built).outcome().await.unwrap();
+        assert!(two.recorder.databases() == [Ok(database(2 << 20))], "{waits:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_link_with_large_buffers_carries_each_part_once() {
+    for kib_per_second in [128, 20] {
+        let two = Member::of(config_with(2, without_threads));
+        let (one, _two, link) = connect_to(two, Fault::Slow { kib_per_second }, without_threads);
+        send(&one, body(database(4 << 20))).outcome().await.unwrap();
+        assert!(link.passed.load(Relaxed) < 17 << 18, "{:?}", link.passed);
+    }
 }

@@ -169,6 +169,7 @@ async fn a_snapshot_ends_when_its_peer_is_removed_or_a_member_stops() {
         let reader = Read::chain(io::Cursor::new(database(PIECE)), ReadUntil(released));
         let body = SnapshotBody::new(reader, 2 * PIECE as u64);
         one.transport.send_snapshot(&snapshot(9, 10), body).unwrap();
+        spin_until("the request", || two.peer(1).snapshots_received.in_flight == 1).await;
         yield_times(1000).await;
         match ending {
             "remove" => one.transport.remove_peer(MemberId(2)),

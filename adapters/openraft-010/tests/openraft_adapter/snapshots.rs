@@ -6,8 +6,14 @@ use bytes::Bytes;
 use openraft::network::RaftNetworkV2;
 use openraft::{BasicNode, Raft, RaftNetworkFactory, Snapshot, SnapshotMeta, Vote};
 use raftwire::transport::SnapshotBody;
-use raftwire_openraft_010::{ClusterId, GroupId, Host, MemoryLog, Network, Serde, SnapshotData};
+use raftwire_openraft_010::{
+    ClusterId, GroupId, Host, HostConfig, MemoryLog, Network, Serde, SnapshotData,
+};
+use raftwire_testkit::links::Links;
 use std::future::pending;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
 use std::{fs, io};
 use tokio::runtime::Handle;
 
@@ -84,5 +90,47 @@ async fn data_with_a_format_arrives_unchanged_or_is_refused() {
         assert!(error.contains(&format!("cannot {step} the snapshot")), "{error}");
     }
     send(sender, &follower, Data::Lines("color=blue".into())).await.unwrap();
+    assert_eq!(store.0.lock().unwrap().pairs["color"], "blue");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_body_is_built_only_for_a_node_that_can_take_it() {
+    let links = Links::new(100, Duration::from_millis(1));
+    let [leader, follower] = [1, 2].map(|id| {
+        let settings = HostConfig::new(&id, ClusterId(7)).transport(|it| {
+            links.configure(it);
+            (it.snapshot_limits.uses_threads, it.snapshot_limits.receiving_max) = (false, 1);
+        });
+        Host::unbound(settings).unwrap()
+    });
+    links.plug(1, leader.transport());
+    let built = Arc::new(AtomicU32::new(0));
+    let count = built.clone();
+    let build = move |data: Bytes| {
+        count.fetch_add(1, Relaxed);
+        async {
+            tokio::time::sleep(Duration::from_secs(100)).await;
+            data.into_body()
+        }
+    };
+    let sender = leader.network(GroupId(0)).with_snapshots(build, Bytes::receive);
+    let send = || send(sender.clone(), &follower, Bytes::from("color=blue"));
+    let refused = async |reason, count| {
+        let error = send().await.unwrap_err();
+        assert!(error.contains(reason), "{error}");
+        assert_eq!(built.load(Relaxed), count, "{error}");
+    };
+    refused("refused", 0).await;
+    links.plug(2, follower.transport());
+    refused("no group 0", 0).await;
+    let network = follower.network(GroupId(0));
+    refused("Network::serve", 0).await;
+
+    let store = serve(network).await;
+    let second = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        refused("too many snapshots", 1).await;
+    };
+    tokio::join!(send(), second).0.unwrap();
     assert_eq!(store.0.lock().unwrap().pairs["color"], "blue");
 }

@@ -20,7 +20,7 @@ use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
-use tokio::sync::{Notify, OwnedSemaphorePermit};
+use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
 use tokio::time::Instant;
 
 /// Deferral needs a log that keeps at least this many entries after a snapshot. This is openraft's default.
@@ -292,6 +292,10 @@ impl<R: Release> MessageHandler<Message> for Idle<R> {
             return self.link.calls.answer(peer, message);
         }
         self.link.answer(Caller { peer, number: message.to }, wire::failure(self.refusal));
+    }
+
+    fn expect_snapshot(&self, _: GroupId) -> io::Result<Option<watch::Receiver<()>>> {
+        Err(io::Error::other(self.refusal))
     }
 
     fn event(&self, event: &Event<'_>) {

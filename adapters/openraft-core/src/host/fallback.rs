@@ -6,7 +6,9 @@ use raftwire::raftpb::Message;
 use raftwire::transport::{Direction, Event, MessageHandler, StreamKind, Transport};
 use raftwire::{GroupId, MemberId};
 use std::collections::HashMap;
+use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::watch;
 
 #[derive(Debug)]
 pub(crate) struct Fallback {
@@ -46,6 +48,10 @@ impl MessageHandler<Message> for Fallback {
         let Some(group) = self.groups.inboxes().get(&group).copied() else { return };
         let Some(calls) = self.groups.all().get(&group).map(|it| it.calls.clone()) else { return };
         calls.answer(peer, Message { to: message.to, ..wire::failure(no_replica(group)) });
+    }
+
+    fn expect_snapshot(&self, group: GroupId) -> io::Result<Option<watch::Receiver<()>>> {
+        Err(io::Error::other(format!("the node has no group {}", group.0)))
     }
 
     fn event(&self, event: &Event<'_>) {

@@ -2,7 +2,7 @@
 
 use super::cluster::{Node, WAIT};
 use super::simulated::{MS, join};
-use crate::adapter::{ClusterId, Host, HostConfig};
+use crate::adapter::{ClusterId, GroupId, Host, HostConfig, Serde, member_of};
 use openraft::{Config, SnapshotPolicy};
 use raftwire_testkit::links::Links;
 use tokio::time::sleep;
@@ -40,9 +40,33 @@ async fn a_slow_transfer_and_a_slow_installation_need_one_snapshot() {
     let learner = join(&host(&links, 2), 0, 2, Config::default()).await;
     let busy = learner.store.1.write().await;
     let index = leader.add_learner(2).await;
-    sleep(20_000 * MS).await;
+    sleep(130_000 * MS).await;
     drop(busy);
     learner.applied(index).await;
     assert!(learner.pairs() == leader.pairs());
     assert!(links.sent_bytes(1) < 4 << 20, "{} bytes", links.sent_bytes(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_ends_with_the_group_that_receives_it() {
+    for ending in ["remove", "replace", "stop"] {
+        let links = Links::new(1, MS);
+        let (leader, _) = leader(&links).await;
+        let learner = join(&host(&links, 2), 0, 2, Config::default()).await;
+        let sent = || leader.host.transport().peer(member_of(&2)).unwrap().snapshots_sent;
+        leader.add_learner(2).await;
+        sleep(3000 * MS).await;
+        assert_eq!((sent().in_flight, sent().failed), (1, 0));
+        match ending {
+            "remove" => learner.host.remove(GroupId(0)),
+            "replace" => drop::<crate::Network>(learner.host.network_with(GroupId(0), Serde)),
+            _ => learner.host.stop().await,
+        }
+        sleep(25_000 * MS).await;
+        assert!(sent().failed > 0 && learner.pairs().is_empty(), "{ending}");
+        // The socket has already taken 1 MiB.
+        assert!(links.sent_bytes(1) < 2 << 20, "{ending}: {} bytes", links.sent_bytes(1));
+        leader.stop().await;
+        learner.stop().await;
+    }
 }

@@ -284,6 +284,8 @@ impl Ports {
             transport.proxies = self.world.proxies();
             transport.compresses = service.upkeep.compresses();
             transport.snapshot_limits.bytes_per_second = service.upkeep.snapshot_rate();
+            // A snapshot holds pages of the database. A follower whose disk hangs must not keep them for ever.
+            transport.snapshot_limits.waits = false;
             transport.snapshot_limits.message_bytes_max = V2_SNAPSHOT_BYTES_MAX;
             transport.snapshot_limits.database_bytes_max = service.snapshot_bytes_max();
         })

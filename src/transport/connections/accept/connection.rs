@@ -21,7 +21,7 @@ use crate::transport::net::body::{BodyReader, BodyTimeout};
 use crate::transport::net::socket::{limit_unsent, write_all};
 use crate::transport::peer::peers::Membership;
 use crate::transport::protocol::response::{HttpResponse, write_calls_head};
-use crate::transport::protocol::snapshot_part::{PartKind, SNAPSHOT};
+use crate::transport::protocol::snapshot_part::{PartKind, SNAPSHOT, WAITS};
 use crate::transport::protocol::stream_codec::StreamCodec;
 use crate::transport::send::{Carriage, Encoder, StreamWriter};
 use crate::transport::{
@@ -319,9 +319,12 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
                 let answer =
                     snapshot_parts::answer(context, origin, kind, headers, self.body(body));
                 let response = answer.await.err().unwrap_or_else(|| HttpResponse::new(204, ""));
+                let is_open = kind == PartKind::Open;
+                let waits = is_open && snapshot_parts::waits(context, &request.head.headers);
+                let response = if waits { response.with(WAITS, "1") } else { response };
                 response
                     .with(SNAPSHOT, "1")
-                    .with_compression(context.identity.compresses && kind == PartKind::Open)
+                    .with_compression(context.identity.compresses && is_open)
             }
             (Endpoint::Message | Endpoint::Snapshot | Endpoint::SnapshotPart(_), Err(refused)) => {
                 refused

@@ -6,6 +6,9 @@
 //!
 //! A task of its own receives the snapshot, so the handler does not notice a broken connection.
 //!
+//! A slow handler does not block the connection. The channel has room for the sender's whole window, and the status
+//! `BUSY` holds back further parts. So the sender can tell a slow handler from a dead link.
+//!
 //! `snapshot_part.rs` describes the requests, and `snapshot_request.rs` decodes their joined bytes.
 
 use super::posted::Origin;
@@ -14,23 +17,34 @@ use crate::MemberId;
 use crate::http::{Body, Headers};
 use crate::transport::connections::context::TaskContext;
 use crate::transport::net::body::BodyReader;
+use crate::transport::net::first::{First, first};
 #[cfg(feature = "compression")]
 use crate::transport::protocol::compression::unpack_part;
 use crate::transport::protocol::response::HttpResponse;
-use crate::transport::protocol::snapshot_part::{DAMAGED, PART_BYTES_MAX, PartHead, PartKind};
+use crate::transport::protocol::snapshot_part::{
+    BUSY, DAMAGED, PART_BYTES_MAX, PartHead, PartKind, WAITS, WINDOW_PARTS,
+};
 use crate::transport::{BoxSocket, TransportMessage};
 use bytes::{Bytes, BytesMut};
 use std::collections::BTreeMap;
+use std::future::pending;
 use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
-/// How many checked parts wait for the handler.
+/// How many checked parts may wait for the handler before the sender is held back.
 const WAITING_PARTS: usize = 4;
+
+/// How long a request waits for the handler at most, before it gets the status [`BUSY`].
+const BUSY_AFTER: Duration = Duration::from_secs(1);
+
+/// The time for the bytes of a sender that shows in other ways that it lives.
+const NO_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// How many finished snapshots are remembered, for senders that have missed the response.
 const FINISHED_MAX: usize = 64;
@@ -45,6 +59,10 @@ pub(crate) struct PartedSnapshots(Mutex<BTreeMap<Key, Arc<Parted>>>);
 
 struct Parted {
     input: tokio::sync::Mutex<Input>,
+    /// Whether the sender knows [`BUSY`].
+    waits: bool,
+    /// Whether the end has arrived. Each request marks this as changed.
+    has_ended: watch::Sender<bool>,
     /// The response to the whole snapshot, once it is saved or has failed.
     outcome: watch::Receiver<Option<HttpResponse>>,
 }
@@ -93,20 +111,21 @@ pub(super) async fn answer<M: TransportMessage>(
     // The sender may have become a peer since it opened the snapshot.
     let known_key = if all().contains_key(&key) { key } else { (key.0, key.1, false) };
     let parted = match kind {
-        PartKind::Open => return open(context, origin, key),
+        PartKind::Open => return open(context, origin, key, waits(context, headers)),
         PartKind::Cancel => {
             all().remove(&known_key);
             return Ok(());
         }
-        PartKind::Part | PartKind::End => all().get(&known_key).cloned(),
+        PartKind::Part | PartKind::Wait | PartKind::End => all().get(&known_key).cloned(),
     };
     let parted = parted.ok_or_else(|| HttpResponse::error(404, "unknown snapshot"))?;
+    parted.has_ended.send_modify(|_| {});
     // With room for the whole part, its pieces need not be joined.
     let announced = body.body.bytes_left().and_then(|bytes| usize::try_from(bytes).ok());
     let room = announced.unwrap_or_default().min(PART_BYTES_MAX);
     body.unparsed.reserve(room.saturating_sub(body.unparsed.len()));
     let bytes = match body.read_all(PART_BYTES_MAX).await {
-        Ok(Some(bytes)) if bytes.is_empty() == (kind == PartKind::End) => bytes,
+        Ok(Some(bytes)) if bytes.is_empty() != (kind == PartKind::Part) => bytes,
         Ok(_) => return Err(HttpResponse::error(400, "invalid length of a part")),
         Err(_) => return Err(HttpResponse::error(DAMAGED, "error reading a part")),
     };
@@ -117,8 +136,25 @@ pub(super) async fn answer<M: TransportMessage>(
     } else {
         bytes
     };
-    let added = timeout(context.config.timeouts.snapshot, parted.add(head, bytes)).await;
-    added.unwrap_or_else(|_| Err(HttpResponse::error(500, "the handler is busy")))
+    let timeouts = &context.config.timeouts;
+    let added = async {
+        if kind != PartKind::Wait {
+            parted.add(head, bytes).await?;
+        }
+        if !parted.waits {
+            return parted.await_handler(kind).await;
+        }
+        let within = BUSY_AFTER.min(timeouts.heartbeat).min(timeouts.snapshot / 2);
+        let ready = timeout(within, parted.await_handler(kind)).await;
+        ready.unwrap_or_else(|_| Err(HttpResponse::new(BUSY, "")))
+    };
+    let added = timeout(timeouts.snapshot, added);
+    added.await.unwrap_or_else(|_| Err(HttpResponse::error(500, "the handler is busy")))
+}
+
+/// Returns whether both members use [`PartKind::Wait`] and [`BUSY`]. The headers are those of `open`.
+pub(super) fn waits<M>(context: &TaskContext<M>, headers: &Headers) -> bool {
+    context.config.snapshot_limits.waits && headers.get(WAITS).is_some()
 }
 
 /// Starts the task that receives a snapshot.
@@ -126,28 +162,47 @@ fn open<M: TransportMessage>(
     context: &Arc<TaskContext<M>>,
     origin: Origin,
     key: Key,
+    waits: bool,
 ) -> Result<(), HttpResponse> {
     let permit = snapshot_request::admit(context, origin)?;
-    let (parts, waiting) = mpsc::channel(WAITING_PARTS);
+    let (parts, waiting) = mpsc::channel(WAITING_PARTS + WINDOW_PARTS);
+    let (has_ended, requests) = watch::channel(false);
     let (finish, outcome) = watch::channel(None);
     let input = Input { bytes: 0, checksum: 0, parts }.into();
-    context.parted_snapshots.insert(key, Parted { input, outcome });
+    context.parted_snapshots.insert(key, Parted { input, waits, has_ended, outcome });
     let shared = context.clone();
     (context.starter.task)(Box::pin(async move {
         let joined = JoinedParts { waiting, current: Bytes::new(), has_ended: false };
         let timeouts = &shared.config.timeouts;
+        // A sender needs up to four read timeouts to notice that its connection is dead.
+        let pause_max = timeouts.read * 4 + timeouts.resume;
         let incoming = Incoming {
             socket: &mut (Box::new(tokio::io::join(joined, tokio::io::sink())) as BoxSocket),
             unparsed: &mut BytesMut::new(),
             body: &mut Body::until_close(),
-            // A sender needs up to four read timeouts to notice that its connection is dead.
-            timeout: timeouts.read * 4 + timeouts.resume,
+            timeout: if waits { NO_TIMEOUT } else { pause_max },
         };
-        let response = snapshot_request::receive(&shared, origin, incoming).await;
+        let receiving = snapshot_request::receive(&shared, origin, incoming);
+        let silence =
+            async { if waits { silence(requests, pause_max).await } else { pending().await } };
+        let response = match first(receiving, silence).await {
+            First::Left(response) => response,
+            First::Right(()) => None,
+        };
         drop(permit);
         finish.send_replace(Some(response.unwrap_or_else(stopped)));
     }));
     Ok(())
+}
+
+/// Resolves if no request arrives for `pause_max` before the end.
+async fn silence(mut has_ended: watch::Receiver<bool>, pause_max: Duration) {
+    while let Ok(request) = timeout(pause_max, has_ended.changed()).await {
+        // The reader learns of a cancellation from the channel of the parts.
+        if request.is_err() || *has_ended.borrow() {
+            pending::<()>().await;
+        }
+    }
 }
 
 fn stopped() -> HttpResponse {
@@ -155,7 +210,7 @@ fn stopped() -> HttpResponse {
 }
 
 impl Parted {
-    /// Checks a part, and passes it on. For the end, this waits until the snapshot is saved.
+    /// Checks a part, and passes it on.
     async fn add(&self, head: PartHead, bytes: Bytes) -> Result<(), HttpResponse> {
         let mut input = self.input.lock().await;
         let len = bytes.len() as u64;
@@ -169,11 +224,30 @@ impl Parted {
         if crc32c::crc32c_append(input.checksum, &bytes) != head.checksum {
             return Err(HttpResponse::error(DAMAGED, "wrong checksum"));
         }
-        if input.parts.send(bytes).await.is_ok() && len > 0 {
+        let has_ended = *self.has_ended.borrow();
+        if !has_ended && input.parts.send(bytes).await.is_ok() {
             (input.bytes, input.checksum) = (input.bytes + len, head.checksum);
-            return Ok(());
+            self.has_ended.send_replace(len == 0);
         }
-        drop(input);
+        Ok(())
+    }
+
+    /// Waits until there is room for a window of parts. For the end, this waits until the snapshot is saved.
+    async fn await_handler(&self, kind: PartKind) -> Result<(), HttpResponse> {
+        let room = async {
+            if kind == PartKind::End
+                || self.input.lock().await.parts.reserve_many(WINDOW_PARTS).await.is_err()
+            {
+                pending::<()>().await;
+            }
+        };
+        match first(self.outcome(), room).await {
+            First::Left(outcome) => outcome,
+            First::Right(()) => Ok(()),
+        }
+    }
+
+    async fn outcome(&self) -> Result<(), HttpResponse> {
         let mut outcome = self.outcome.clone();
         let known = outcome.wait_for(Option::is_some).await.ok().and_then(|known| known.clone());
         match known.unwrap_or_else(stopped) {
@@ -198,6 +272,10 @@ impl AsyncRead for JoinedParts {
     ) -> Poll<io::Result<()>> {
         if self.current.is_empty() && !self.has_ended {
             let canceled = || io::Error::new(io::ErrorKind::UnexpectedEof, "it was canceled");
+            // A slow handler shall not work through the backlog of a canceled snapshot.
+            if self.waiting.is_closed() && self.waiting.len() > WAITING_PARTS {
+                return Poll::Ready(Err(canceled()));
+            }
             self.current = ready!(self.waiting.poll_recv(cx)).ok_or_else(canceled)?;
             self.has_ended = self.current.is_empty();
         }

@@ -13,16 +13,15 @@ use crate::raftpb::MessageType;
 use crate::transport::connections::context::TaskContext;
 use crate::transport::handler::snapshot_reader::SnapshotReader;
 use crate::transport::net::body::{BodyReader, BodyTimeout};
+use crate::transport::net::first::{First, first};
 use crate::transport::protocol::response::HttpResponse;
 use crate::transport::report::snapshot_counters::SnapshotCounters;
 use crate::transport::{BoxSocket, ConnectionError, Event, TransportMessage};
 use bytes::BytesMut;
-use std::future::{Future, poll_fn};
+use std::future::pending;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
@@ -39,22 +38,28 @@ pub(super) struct Incoming<'a> {
 }
 
 /// Takes one of the places for snapshots. The error is the response.
-pub(super) fn admit<M>(
+pub(super) fn admit<M: 'static>(
     context: &TaskContext<M>,
     origin: Origin,
 ) -> Result<OwnedSemaphorePermit, HttpResponse> {
+    // A transfer that is dropped counts as failed.
+    let count_failure = || drop(context.peers.snapshots_from(origin.named).start());
+    context
+        .handler
+        .expect_snapshot(origin.group)
+        .inspect_err(|_| count_failure())
+        .map_err(|it| failed(&it))?;
     #[allow(clippy::indexing_slicing, reason = "the array has a place for both values")]
     let permits = context.snapshot_permits[usize::from(origin.is_peer)].clone();
     permits.try_acquire_owned().map_err(|_| {
-        // A transfer that is dropped counts as failed.
-        drop(context.peers.snapshots_from(origin.named).start());
+        count_failure();
         let max = context.config.snapshot_limits.receiving_max;
         let cause = format!("the limit is {max} at once (SnapshotLimits::receiving_max)");
         origin.refusal(503, "too many snapshots", &cause)
     })
 }
 
-/// Receives a snapshot, and returns the response. Returns `None` if its sender is removed meanwhile.
+/// Receives a snapshot, and returns the response. Returns `None` if its sender or its group is removed meanwhile.
 pub(super) async fn receive<M: TransportMessage>(
     context: &TaskContext<M>,
     origin: Origin,
@@ -63,18 +68,24 @@ pub(super) async fn receive<M: TransportMessage>(
     let counters = context.peers.snapshots_from(origin.named);
     let transfer = counters.start();
     let peer = origin.named.and_then(|id| context.peers.find(id));
-    let mut closed = pin!(async {
+    let group = context.handler.expect_snapshot(origin.group).ok()?;
+    let peer_closed = async {
         match &peer {
             Some(peer) => peer.closed().await,
-            None => std::future::pending().await,
+            None => pending().await,
         }
-    });
-    let mut receiving = pin!(save_and_deliver(context, origin, incoming, &counters));
-    let received = poll_fn(|cx| match closed.as_mut().poll(cx) {
-        Poll::Ready(()) => Poll::Ready(None),
-        Poll::Pending => receiving.as_mut().poll(cx).map(Some),
-    });
-    Some(received.await?.err().unwrap_or_else(|| {
+    };
+    let group_ended = async {
+        match group {
+            Some(mut group) => drop(group.changed().await),
+            None => pending().await,
+        }
+    };
+    let receiving = save_and_deliver(context, origin, incoming, &counters);
+    let First::Right(received) = first(first(peer_closed, group_ended), receiving).await else {
+        return None;
+    };
+    Some(received.err().unwrap_or_else(|| {
         transfer.succeeded();
         HttpResponse::new(204, "")
     }))
@@ -155,6 +166,10 @@ fn undecodable(text: &str) -> HttpResponse {
     HttpResponse::error(400, &format!("failed to decode raft message ({text})"))
 }
 
+fn failed(error: &io::Error) -> HttpResponse {
+    HttpResponse::error(500, &format!("failed to save KV snapshot ({error})"))
+}
+
 /// Passes the database to the handler. The error is the response.
 async fn save_database<M: TransportMessage>(
     context: &TaskContext<M>,
@@ -196,11 +211,8 @@ async fn save_database<M: TransportMessage>(
         });
         (saved.and_then(|()| reader.finish()), message, reader)
     };
-    let failed = |error: io::Error| {
-        HttpResponse::error(500, &format!("failed to save KV snapshot ({error})"))
-    };
     let (saved, message, reader) = match limits.uses_threads {
-        true => spawn_blocking(saving).await.map_err(|error| failed(error.into()))?,
+        true => spawn_blocking(saving).await.map_err(|error| failed(&error.into()))?,
         false => saving(),
     };
     (*socket, *unparsed, *body) = (reader.socket, reader.unparsed, reader.body);
@@ -210,10 +222,10 @@ async fn save_database<M: TransportMessage>(
             let cause = format!("the limit is {max} bytes (SnapshotLimits::database_bytes_max)");
             origin.refusal(500, &format!("failed to save KV snapshot ({error})"), &cause)
         }
-        false => failed(error),
+        false => failed(&error),
     })?;
     if let Some(installation) = reader.installation {
-        installation.await.unwrap_or_else(|error| Err(error.into())).map_err(failed)?;
+        installation.await.unwrap_or_else(|error| Err(error.into())).map_err(|it| failed(&it))?;
     }
     Ok(message)
 }

@@ -18,6 +18,8 @@ use super::context::TaskContext;
 use crate::buf::WriteQueue;
 use crate::codec::message;
 use crate::raftpb::{MessageType, RaftMessage};
+use crate::transport::handler::snapshot_body::Source;
+use crate::transport::net::client::HttpClient;
 use crate::transport::peer::Peer;
 use crate::transport::peer::snapshot_places::Place;
 use crate::transport::{
@@ -31,7 +33,7 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
-use tokio::time::interval;
+use tokio::time::{Instant, interval};
 
 /// How often a request checks whether its peer is [cut](crate::transport::Transport::cut_peer).
 const CUT_CHECK: Duration = Duration::from_millis(100);
@@ -160,23 +162,38 @@ async fn send<M: TransportMessage>(
     target: &Target<'_, M>,
     id: u64,
     envelope: WriteQueue,
-    body: SnapshotBody,
+    mut body: SnapshotBody,
     has_parts: &mut bool,
 ) -> Result<u64, ConnectionError> {
-    let peer = target.peer;
+    let Target { context, peer, .. } = *target;
     let (url, opened) = loop {
         let url = peer.urls().current().ok_or(ConnectionError::NoUrl)?;
-        if !target.context.config.snapshot_limits.sends_parts {
-            break (url, Ok(None));
-        }
+        let is_built = !matches!(body.source, Source::Later(_));
+        let opening = async {
+            match context.config.snapshot_limits.sends_parts {
+                true => parts::open(target, id, &url).await,
+                false if is_built => Ok(None),
+                false => HttpClient::dial(context, peer, &url).await.map(|_| None),
+            }
+        };
         // No byte of the body is read yet, so the snapshot can follow a peer that moves.
-        if let Ok(opened) = peer.while_at(&url, parts::open(target, id, &url)).await {
-            break (url, opened);
+        let Ok(opened) = peer.while_at(&url, opening).await else { continue };
+        *has_parts = matches!(opened, Ok(Some(_)));
+        // A peer that cannot be told to wait would give up during a long build. So the snapshot is then opened again.
+        if matches!(opened, Ok(None | Some(parts::Opened { waits: false, .. })))
+            && let Source::Later(build) = body.source
+        {
+            let start = Instant::now();
+            body = build.await.map_err(ConnectionError::Snapshot)?;
+            if *has_parts && start.elapsed() > context.config.timeouts.read {
+                parts::cancel(target, id).await;
+                continue;
+            }
         }
+        break (url, opened);
     };
     let result = async {
         if let Some(opened) = opened? {
-            *has_parts = true;
             return parts::send(target, id, (opened, url.clone()), envelope, body).await;
         }
         peer.until_moved(&url, whole::send(target, &url, envelope, body)).await?

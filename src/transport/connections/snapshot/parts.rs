@@ -3,6 +3,9 @@
 //! The sender keeps each part until the peer has answered it. On a new connection it sends those parts again. So the
 //! body is read once, and need not be able to seek.
 //!
+//! While either side waits for its application, the sender keeps asking. So neither a timeout nor a proxy ends the
+//! snapshot, and both sides still notice a dead peer.
+//!
 //! `snapshot_part.rs` describes the requests, and `accept/snapshot_parts.rs` is the other side.
 
 use super::Target;
@@ -12,23 +15,30 @@ use crate::http::{HeadLimits, ResponseHead};
 use crate::transport::net::client::HttpClient;
 #[cfg(feature = "compression")]
 use crate::transport::protocol::compression::PartPacker;
-use crate::transport::protocol::request::{check_post_response, part_head, with_compression};
-use crate::transport::protocol::snapshot_part::{DAMAGED, PartHead, PartKind, SNAPSHOT};
+use crate::transport::protocol::request::{
+    check_post_response, part_head, with_compression, with_header,
+};
+use crate::transport::protocol::snapshot_part::{
+    BUSY, DAMAGED, PartHead, PartKind, SNAPSHOT, WAITS, WINDOW_PARTS,
+};
 use crate::transport::{ConnectionError, PeerUrl, SnapshotBody, TransportMessage};
 use bytes::Buf;
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
-use tokio::io::AsyncWriteExt;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout};
 
-/// How many parts may be unanswered. Together they have 8 MiB, which fills 1 Gbit/s at a round trip of 60 ms.
-const WINDOW_PARTS: usize = 32;
+/// How many bytes of responses are read during a write. Those to a whole window have a tenth of that.
+const RESPONSES_BYTES_MAX: usize = 64 << 10;
 
 /// A snapshot that the peer expects.
 pub(super) struct Opened {
     client: HttpClient,
+    /// Whether both members use [`PartKind::Wait`] and [`BUSY`].
+    pub(super) waits: bool,
     /// Set if both members compress.
     #[cfg(feature = "compression")]
     packer: Option<PartPacker>,
@@ -43,6 +53,8 @@ pub(super) async fn open<M: TransportMessage>(
     let Target { context, peer, group } = *target;
     let (config, head) = (&context.config, PartHead { id, ..PartHead::default() });
     let request = part_head(&context.identity, PartKind::Open, head, 0, (peer.id, group), url);
+    let waits = config.snapshot_limits.waits;
+    let request = if waits { with_header(request, WAITS, "1") } else { request };
     let mut client = HttpClient::dial(context, peer, url).await?;
     // Parts need many unanswered requests on one connection, which few proxies allow.
     if client.forwarder().is_some() {
@@ -56,6 +68,7 @@ pub(super) async fn open<M: TransportMessage>(
     check_post_response(&response, &text, &context.identity)?;
     Ok(Some(Opened {
         client,
+        waits: waits && response.headers.get(WAITS).is_some(),
         #[cfg(feature = "compression")]
         packer: context.identity.compresses_with(&response.headers).then(PartPacker::default),
     }))
@@ -91,6 +104,9 @@ pub(super) async fn send<M: TransportMessage>(
         pieces,
         offset: 0,
         unanswered,
+        waits: opened.waits,
+        window: 1,
+        part_time: Duration::ZERO,
         broken_since: None,
         #[cfg(feature = "compression")]
         packer: opened.packer,
@@ -155,7 +171,12 @@ struct Sender<'a, M> {
     /// How many bytes were read from the body.
     offset: u64,
     unanswered: VecDeque<Part>,
-    /// When the first connection broke since the peer last accepted a part.
+    waits: bool,
+    /// How many parts may be unanswered. It is 0 while the peer is busy.
+    window: usize,
+    /// How long the response to a single part has taken.
+    part_time: Duration,
+    /// When the first connection broke since the peer's last response.
     broken_since: Option<Instant>,
     #[cfg(feature = "compression")]
     packer: Option<PartPacker>,
@@ -165,38 +186,46 @@ impl<M: TransportMessage> Sender<'_, M> {
     /// Sends the unanswered parts and all further ones, until the peer has accepted the end.
     async fn send_on(&mut self, mut client: HttpClient, url: &PeerUrl) -> Result<(), Failure> {
         // The first part is answered before the second leaves. So a peer that refuses the snapshot gets little of it.
-        let (mut written, mut window) = (0, 1);
-        let limits = &self.target.context.config.head;
+        self.window = self.window.min(1);
+        let (mut written, limits) = (0, &self.target.context.config.head);
         loop {
             let has_end = self.unanswered.back().is_some_and(|part| part.bytes.is_empty());
             // Answers are read early. Otherwise a connection that breaks would lose them, and their parts be sent again.
             let early = if written > 0 { ready_response(&mut client, limits).await? } else { None };
-            let may_write = early.is_none() && written < window;
+            let may_write = early.is_none() && written < self.window;
             if may_write && written < self.unanswered.len() {
-                self.write(&mut client, written, url).await.map_err(Failure::Broken)?;
+                self.write_part(&mut client, written, url).await.map_err(Failure::Broken)?;
                 written += 1;
-            } else if may_write && !has_end {
-                self.read_part().await.map_err(Failure::Final)?;
-            } else {
+            } else if may_write && !has_end && self.read_part().await.map_err(Failure::Final)? {
+                // The next round writes the part.
+            } else if written > 0 {
                 let is_end = has_end && self.unanswered.len() == 1;
-                let response = match early {
-                    Some(response) => response,
-                    None => self.await_response(&mut client, is_end).await?,
-                };
-                self.check(&mut client, &response).await?;
-                if is_end {
-                    return Ok(());
+                let start = Instant::now();
+                let is_ready = self.read_response(&mut client, early, is_end).await?;
+                written -= 1;
+                match (is_end, is_ready) {
+                    (true, true) => return Ok(()),
+                    (true, false) => continue,
+                    (false, _) if self.window == 1 => self.part_time = start.elapsed(),
+                    (false, _) => {}
                 }
                 self.pieces.spare = self.unanswered.pop_front().map_or(Vec::new(), |it| it.bytes);
-                (written, window, self.broken_since) = (written - 1, WINDOW_PARTS, None);
+                self.window = if is_ready { WINDOW_PARTS } else { 0 };
+            } else if self.waits {
+                self.write_wait(&mut client, url).await.map_err(Failure::Broken)?;
+                let is_ready = self.read_response(&mut client, None, false).await?;
+                self.window = if is_ready { self.window.max(1) } else { 0 };
             }
         }
     }
 
-    async fn read_part(&mut self) -> Result<(), ConnectionError> {
-        let within = self.target.context.config.timeouts.write;
-        let piece = timeout(within, poll_fn(|cx| self.pieces.poll_next(cx))).await;
-        let piece = piece.map_err(|_| ConnectionError::WriteTimeout(within))??;
+    /// Returns false if the body has no part yet, and it is time to tell that to the peer.
+    async fn read_part(&mut self) -> Result<bool, ConnectionError> {
+        let within = self.target.context.config.timeouts.heartbeat;
+        let Ok(piece) = timeout(within, poll_fn(|cx| self.pieces.poll_next(cx))).await else {
+            return Ok(false);
+        };
+        let piece = piece?;
         let checksum = piece.checksum.unwrap_or_default();
         let head = PartHead { id: self.id, offset: self.offset, checksum };
         self.offset += piece.bytes.len() as u64;
@@ -205,11 +234,11 @@ impl<M: TransportMessage> Sender<'_, M> {
         #[cfg(not(feature = "compression"))]
         let packed = None;
         self.unanswered.push_back(Part { head, bytes: piece.bytes, packed });
-        Ok(())
+        Ok(true)
     }
 
     /// Writes the unanswered part at `position`.
-    async fn write(
+    async fn write_part(
         &mut self,
         client: &mut HttpClient,
         position: usize,
@@ -221,48 +250,80 @@ impl<M: TransportMessage> Sender<'_, M> {
         let kind = if bytes.is_empty() { PartKind::End } else { PartKind::Part };
         let head = part_head(&context.identity, kind, *head, body.len(), (peer.id, group), url);
         let head = with_compression(head, packed.is_some());
-        let head = client.addressed(&head);
         context.pacer.admit(bytes.len()).await;
-        let within = context.config.timeouts.write;
-        let stalled = |_| ConnectionError::WriteTimeout(within);
-        let mut request = Buf::chain(&head[..], &body[..]);
-        while request.has_remaining() {
-            let written = timeout(within, client.socket.write_buf(&mut request)).await;
-            if written.map_err(stalled)?.map_err(ConnectionError::Io)? == 0 {
-                return Err(ConnectionError::HeadTruncated);
-            }
-        }
-        timeout(within, client.socket.flush()).await.map_err(stalled)?.map_err(ConnectionError::Io)
+        // On a slow link, full buffers hide all progress until the next response.
+        write(client, &head, body, context.config.timeouts.write.max(self.part_time * 2)).await
     }
 
-    /// Waits for the response to the oldest part. The peer answers the end once it has saved the snapshot.
-    async fn await_response(
+    async fn write_wait(
         &mut self,
         client: &mut HttpClient,
+        url: &PeerUrl,
+    ) -> Result<(), ConnectionError> {
+        let Target { context, peer, group } = *self.target;
+        let head = PartHead { id: self.id, ..PartHead::default() };
+        let head = part_head(&context.identity, PartKind::Wait, head, 0, (peer.id, group), url);
+        write(client, &head, &[], context.config.timeouts.write).await
+    }
+
+    /// Reads the response to the oldest request, whose head may have arrived `early`. Returns false if the peer is busy.
+    async fn read_response(
+        &mut self,
+        client: &mut HttpClient,
+        early: Option<ResponseHead>,
         is_end: bool,
-    ) -> Result<ResponseHead, Failure> {
-        let config = &self.target.context.config;
+    ) -> Result<bool, Failure> {
+        let context = self.target.context;
+        let (timeouts, limits) = (&context.config.timeouts, &context.config.head);
+        // A peer that cannot say that it is busy answers the end once it has saved the snapshot.
+        let is_silent = is_end && !self.waits;
         // The slowest link that a receiver accepts needs four read timeouts for a part.
-        let within = if is_end { config.timeouts.snapshot } else { config.timeouts.read * 4 };
-        match timeout(within, client.response(&config.head)).await {
-            Ok(response) => response.map_err(Failure::Broken),
-            Err(_) if is_end => Err(Failure::Final(ConnectionError::ReadTimeout(within))),
-            Err(_) => Err(Failure::Broken(ConnectionError::ReadTimeout(within))),
+        let within = if is_silent { timeouts.snapshot } else { timeouts.read * 4 };
+        let response = match early {
+            Some(response) => response,
+            None => match timeout(within, client.response(limits)).await {
+                Ok(response) => response.map_err(Failure::Broken)?,
+                Err(_) if is_silent => {
+                    return Err(Failure::Final(ConnectionError::ReadTimeout(within)));
+                }
+                Err(_) => return Err(Failure::Broken(ConnectionError::ReadTimeout(within))),
+            },
+        };
+        let (text, _) = client.text(&response, timeouts.head).await;
+        if response.headers.get(SNAPSHOT).is_none() || response.status == DAMAGED {
+            return Err(Failure::Broken(ConnectionError::status(response.status, &text)));
         }
+        let is_busy = self.waits && response.status == BUSY;
+        if !is_busy {
+            check_post_response(&response, &text, &context.identity).map_err(Failure::Final)?;
+        }
+        self.broken_since = None;
+        Ok(!is_busy)
     }
+}
 
-    /// Reads the rest of a response, and checks that the peer has accepted the part.
-    async fn check(
-        &mut self,
-        client: &mut HttpClient,
-        response: &ResponseHead,
-    ) -> Result<(), Failure> {
-        let (text, _) = client.text(response, self.target.context.config.timeouts.head).await;
-        let is_from_peer = response.headers.get(SNAPSHOT).is_some();
-        match (is_from_peer, check_post_response(response, &text, &self.target.context.identity)) {
-            (true, Ok(())) => Ok(()),
-            (true, Err(error)) if response.status != DAMAGED => Err(Failure::Final(error)),
-            _ => Err(Failure::Broken(ConnectionError::status(response.status, &text))),
+/// Writes a request. It fails if the socket takes nothing `within` this time, and no response to an earlier one arrives.
+async fn write(
+    client: &mut HttpClient,
+    head: &[u8],
+    body: &[u8],
+    within: Duration,
+) -> Result<(), ConnectionError> {
+    let head = client.addressed(head);
+    let HttpClient { socket, received, .. } = client;
+    let stalled = |_| ConnectionError::WriteTimeout(within);
+    let mut request = Buf::chain(&head[..], body);
+    while request.has_remaining() {
+        let progress = poll_fn(|cx| {
+            let written = pin!(socket.write_buf(&mut request)).poll(cx);
+            if written.is_ready() || received.len() > RESPONSES_BYTES_MAX {
+                return written;
+            }
+            pin!(socket.read_buf(received)).poll(cx)
+        });
+        if timeout(within, progress).await.map_err(stalled)?.map_err(ConnectionError::Io)? == 0 {
+            return Err(ConnectionError::HeadTruncated);
         }
     }
+    timeout(within, socket.flush()).await.map_err(stalled)?.map_err(ConnectionError::Io)
 }

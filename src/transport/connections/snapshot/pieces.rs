@@ -6,7 +6,7 @@ use crate::buf::WriteQueue;
 use crate::transport::handler::snapshot_body::Source;
 use crate::transport::{ConnectionError, SnapshotBody};
 use bytes::{Buf, BufMut};
-use std::future::Future;
+use std::future::{self, Future, poll_fn};
 use std::io::{self, Read};
 use std::mem::take;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -57,36 +57,46 @@ impl Pieces {
         Self { next: Some(unread.start(source, Vec::new())), spare: Vec::new() }
     }
 
+    /// Waits until the next piece is read.
+    pub(super) async fn prepare(&mut self) {
+        let read = poll_fn(|cx| self.poll_read(cx)).await;
+        self.next = Some(Box::pin(future::ready(read)));
+    }
+
     /// Returns the next piece. Returns an error if the body has already ended or failed.
     pub(super) fn poll_next(
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Result<Piece, ConnectionError>> {
-        let next = self.next.as_mut().ok_or(ConnectionError::Stopped)?;
-        let polled = catch_unwind(AssertUnwindSafe(|| next.as_mut().poll(cx)));
-        let panicked = |_| Poll::Ready(Err(io::Error::other("the reader panicked")));
-        let read = ready!(polled.unwrap_or_else(panicked));
+        let read = ready!(self.poll_read(cx));
         self.next = None;
         let (source, unread, piece) = read.map_err(ConnectionError::Snapshot)?;
         self.next = (!piece.bytes.is_empty()).then(|| unread.start(source, take(&mut self.spare)));
         Poll::Ready(Ok(piece))
+    }
+
+    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<(Source, Unread, Piece)>> {
+        let next = self.next.as_mut().ok_or(io::ErrorKind::UnexpectedEof)?;
+        let polled = catch_unwind(AssertUnwindSafe(|| next.as_mut().poll(cx)));
+        polled.unwrap_or_else(|_| Poll::Ready(Err(io::Error::other("the reader panicked"))))
     }
 }
 
 impl Unread {
     /// Returns the future that reads the next piece into `bytes`. A thread begins with that at once.
     fn start(mut self, source: Source, mut bytes: Vec<u8>) -> Reading {
-        let first = self.envelope.len().min(self.piece_bytes);
-        let len = self.left.unwrap_or(u64::MAX).min((self.piece_bytes - first) as u64);
-        bytes.clear();
-        bytes.reserve_exact(first + usize::try_from(len).unwrap_or_default());
-        bytes.put((&mut self.envelope).take(first));
-        // At the end, try to read another byte. That checks that the reader has ended.
-        let limit = if first == 0 { len.max(1) } else { len };
         let mut reader: Box<dyn Read + Send> = match source {
             Source::File(file) => Box::new(file),
             Source::Reader(reader) => reader,
+            Source::Later(build) => {
+                return Box::pin(async move {
+                    let body = build.await?;
+                    self.left = body.bytes;
+                    self.start(body.source, bytes).await
+                });
+            }
             Source::Async(mut reader) => {
+                let (len, limit) = self.begin(&mut bytes);
                 return Box::pin(async move {
                     let read = (&mut reader).take(limit).read_to_end(&mut bytes).await?;
                     let piece = self.count(bytes, len, read as u64)?;
@@ -96,6 +106,7 @@ impl Unread {
         };
         let uses_threads = self.uses_threads;
         let read = move || {
+            let (len, limit) = self.begin(&mut bytes);
             let read = (&mut reader).take(limit).read_to_end(&mut bytes)?;
             let piece = self.count(bytes, len, read as u64)?;
             Ok((Source::Reader(reader), self, piece))
@@ -107,7 +118,18 @@ impl Unread {
         Box::pin(async { thread.await.map_err(io::Error::other)? })
     }
 
-    /// Makes a piece of `bytes`. The body was asked for `len` of them, and has returned `read`.
+    /// Begins a piece with the rest of the envelope. Returns how many bytes of the body belong to it, and how many to ask for.
+    fn begin(&mut self, bytes: &mut Vec<u8>) -> (u64, u64) {
+        let first = self.envelope.len().min(self.piece_bytes);
+        let len = self.left.unwrap_or(u64::MAX).min((self.piece_bytes - first) as u64);
+        bytes.clear();
+        bytes.reserve_exact(first + usize::try_from(len).unwrap_or_default());
+        bytes.put((&mut self.envelope).take(first));
+        // At the end, try to read another byte. That checks that the reader has ended.
+        (len, if first == 0 { len.max(1) } else { len })
+    }
+
+    /// Makes a piece of `bytes`. The body had to return `len` of them, and has returned `read`.
     fn count(&mut self, bytes: Vec<u8>, len: u64, read: u64) -> io::Result<Piece> {
         if self.left.is_some() && read != len {
             let what = if read < len { "fewer" } else { "more" };

@@ -66,12 +66,25 @@ pub(super) async fn send<M: TransportMessage>(
 ) -> Result<u64, ConnectionError> {
     let Target { context, peer, group } = *target;
     let config = &context.config;
+    let (uses_threads, pacer) = (config.snapshot_limits.uses_threads, &*context.pacer);
+    let length = body.bytes;
+    let database = match (body.source, length) {
+        (Source::File(file), Some(bytes)) if uses_threads && pacer.rate().is_none() => {
+            Database::File(file, bytes)
+        }
+        (source, bytes) => {
+            let body = SnapshotBody { source, bytes };
+            let mut pieces = Pieces::new(None, body, pacer.piece_bytes(), uses_threads);
+            // The first piece may take long, and the peer's timeout for the request would run meanwhile.
+            pieces.prepare().await;
+            Database::Pieces(pieces)
+        }
+    };
     let client = HttpClient::dial(context, peer, url).await?;
     let progress = ProgressTimeout::new(config.timeouts.write);
-    let uses_threads = config.snapshot_limits.uses_threads;
-    let mut request = RequestWriter { client, progress, pacer: &context.pacer, uses_threads };
+    let mut request = RequestWriter { client, progress, pacer };
     let head = snapshot_head(&context.identity, (peer.id, group), url);
-    let written = request.write_all(&head, envelope, body).await;
+    let written = request.write_all(&head, envelope, database, length).await;
     // A proxy may pass streams, and cut large requests.
     if let Err(ConnectionError::Io(_) | ConnectionError::WriteTimeout(_)) = written {
         request.client.failed();
@@ -94,12 +107,16 @@ pub(super) async fn send<M: TransportMessage>(
     }
 }
 
+enum Database {
+    File(File, u64),
+    Pieces(Pieces),
+}
+
 /// Writes one request.
 struct RequestWriter<'a> {
     client: HttpClient,
     progress: ProgressTimeout,
     pacer: &'a Pacer,
-    uses_threads: bool,
 }
 
 impl RequestWriter<'_> {
@@ -108,7 +125,8 @@ impl RequestWriter<'_> {
         &mut self,
         head: &[u8],
         mut envelope: WriteQueue,
-        body: SnapshotBody,
+        database: Database,
+        length: Option<u64>,
     ) -> Result<u64, ConnectionError> {
         let mut start = self.client.addressed(head).into_owned();
         start.extend(format!("{:x}\r\n", envelope.len()).into_bytes());
@@ -119,17 +137,13 @@ impl RequestWriter<'_> {
         }
         self.write(&mut &*CHUNK_END).await?;
         // An empty chunk would end the body.
-        let chunk_bytes = body.bytes.filter(|bytes| *bytes > 0);
+        let chunk_bytes = length.filter(|bytes| *bytes > 0);
         if let Some(bytes) = chunk_bytes {
             self.write(&mut format!("{bytes:x}\r\n").as_bytes()).await?;
         }
-        let bytes = match (body.source, body.bytes) {
-            (Source::File(file), Some(bytes))
-                if self.uses_threads && self.pacer.rate().is_none() =>
-            {
-                self.write_file(file, bytes).await.map(|()| bytes)?
-            }
-            (source, bytes) => self.write_from(SnapshotBody { source, bytes }).await?,
+        let bytes = match database {
+            Database::File(file, bytes) => self.write_file(file, bytes).await.map(|()| bytes)?,
+            Database::Pieces(pieces) => self.write_from(pieces, length).await?,
         };
         if chunk_bytes.is_some() {
             self.write(&mut &*CHUNK_END).await?;
@@ -169,20 +183,25 @@ impl RequestWriter<'_> {
             file.seek(SeekFrom::Start(start + sent)).map_err(ConnectionError::Snapshot)?;
         }
         // If the file was too short or the peer has answered early, this notices it.
-        self.write_from(SnapshotBody::new(file, left)).await.map(drop)
+        let pieces =
+            Pieces::new(None, SnapshotBody::new(file, left), self.pacer.piece_bytes(), true);
+        self.write_from(pieces, Some(left)).await.map(drop)
     }
 
-    /// Writes what `body` returns, and returns the length. If that is not known in advance, each piece is a chunk.
-    async fn write_from(&mut self, body: SnapshotBody) -> Result<u64, ConnectionError> {
-        let left = body.bytes;
-        let mut pieces = Pieces::new(None, body, self.pacer.piece_bytes(), self.uses_threads);
+    /// Writes the pieces, and returns their length. If `left` is not known, each piece is a chunk.
+    async fn write_from(
+        &mut self,
+        mut pieces: Pieces,
+        left: Option<u64>,
+    ) -> Result<u64, ConnectionError> {
         let mut written = 0;
         loop {
             let piece = poll_fn(|cx| match pieces.poll_next(cx) {
-                Poll::Pending => self.poll_stopped(cx).map(Err),
+                Poll::Pending => self.poll_answered(cx).map(Err),
                 read => read,
             });
             let piece = piece.await?.bytes;
+            self.progress.progress();
             let (size, end) = match (piece.len(), left) {
                 (0, _) => return Ok(written),
                 (len, None) => (format!("{len:x}\r\n"), CHUNK_END),
@@ -218,6 +237,11 @@ impl RequestWriter<'_> {
         if let Poll::Ready(timeout) = self.progress.poll_expired(cx) {
             return Poll::Ready(ConnectionError::WriteTimeout(timeout));
         }
+        self.poll_answered(cx)
+    }
+
+    /// Resolves if the peer answers early, or closes the connection.
+    fn poll_answered(&mut self, cx: &mut Context<'_>) -> Poll<ConnectionError> {
         let HttpClient { socket, received, .. } = &mut self.client;
         pin!(socket.read_buf(received)).poll(cx).map(|read| match read {
             Ok(0) => ConnectionError::HeadTruncated,
@@ -309,8 +333,9 @@ mod tests {
         let (socket, mut peer) = tokio::io::duplex(1 << 10);
         let (client, pacer) = (HttpClient::new(Box::new(socket)), Pacer::new(None));
         let progress = ProgressTimeout::new(Duration::from_secs(60));
-        let mut request = RequestWriter { client, progress, pacer: &pacer, uses_threads: false };
-        request.write_all(b"", envelope, SnapshotBody::new(&b"db"[..], 2)).await.unwrap();
+        let mut request = RequestWriter { client, progress, pacer: &pacer };
+        let pieces = Pieces::new(None, SnapshotBody::new(&b"db"[..], 2), 2, false);
+        request.write_all(b"", envelope, Database::Pieces(pieces), Some(2)).await.unwrap();
         drop(request);
         let mut chunks = Vec::new();
         peer.read_to_end(&mut chunks).await.unwrap();
