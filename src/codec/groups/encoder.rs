@@ -63,6 +63,16 @@ impl Encoder {
         };
         encoded.inspect_err(|_| queue.rollback(mark))
     }
+
+    /// Queues a link heartbeat with all its fields, which [`encode`](Self::encode) would leave out.
+    #[cfg(feature = "net")]
+    pub(crate) fn encode_receipt<M: RaftMessage>(&mut self, receipt: &M, queue: &mut WriteQueue) {
+        let mark = queue.mark();
+        put_prefix(MESSAGE, [0], queue);
+        if self.messages.encode(receipt, queue).is_err() {
+            queue.rollback(mark);
+        }
+    }
 }
 
 #[inline]

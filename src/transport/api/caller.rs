@@ -216,7 +216,7 @@ impl LinkTask {
         let bytes_max =
             check_calls_response(&response, &text, &context.identity)?.min(config.call_bytes_max);
         link.open(bytes_max);
-        let mut duplex = Duplex::new(client.socket, client.received, config);
+        let mut duplex = Duplex::new(client.socket, client.received, config, peer.receipts.clone());
         let mut inbox = Inbox::new(bytes_max.max(ERROR_BYTES_MAX));
         let error = poll_fn(|cx| {
             let read = duplex.read(cx, |input| {

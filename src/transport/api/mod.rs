@@ -151,6 +151,16 @@ impl<M: RaftMessage> Transport<M> {
         &self.config
     }
 
+    /// Returns whether a peer still reads its way to the first `written_bytes` of the stream of appends.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_reading_appends(&self, peer: MemberId, written_bytes: u64) -> bool {
+        let within = self.config.timeouts.write;
+        self.peers
+            .find(peer)
+            .is_some_and(|it| it.receipts.is_reading_appends(written_bytes, within))
+    }
+
     /// Returns whether the appends to a peer may be deferred while it is a straggler.
     #[doc(hidden)]
     #[must_use]

@@ -5,11 +5,13 @@
 use super::frame::HEARTBEAT;
 use super::inbox::NoFrame;
 use crate::transport::net::progress::ProgressTimeout;
+use crate::transport::net::receipts::{Flow, Receipts, Watch};
 use crate::transport::net::socket::limit_unsent;
 use crate::transport::{BoxSocket, ConnectionError, TransportConfig};
 use bytes::{Buf, BytesMut};
 use std::io;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncReadExt, AsyncWrite};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
@@ -29,11 +31,18 @@ pub(crate) struct Duplex {
     heartbeats: Interval,
     read_timeout: ProgressTimeout,
     write_timeout: ProgressTimeout,
+    receipts: Arc<Receipts>,
+    watch: Watch,
 }
 
 impl Duplex {
     /// `received` has the bytes that were read together with the HTTP head.
-    pub(crate) fn new(socket: BoxSocket, received: BytesMut, config: &TransportConfig) -> Self {
+    pub(crate) fn new(
+        socket: BoxSocket,
+        received: BytesMut,
+        config: &TransportConfig,
+        receipts: Arc<Receipts>,
+    ) -> Self {
         // Otherwise a small call would wait behind megabytes in the socket.
         config.socket.unsent_bytes.inspect(|bytes| limit_unsent(&socket, *bytes));
         let period = config.timeouts.heartbeat;
@@ -48,6 +57,8 @@ impl Duplex {
             heartbeats,
             read_timeout: ProgressTimeout::new(config.timeouts.read),
             write_timeout: ProgressTimeout::new(config.timeouts.write),
+            watch: Watch::new(Flow::Calls),
+            receipts,
         }
     }
 
@@ -74,7 +85,10 @@ impl Duplex {
             self.received.reserve(READ_BYTES);
             match pin!(self.socket.read_buf(&mut self.received)).poll(cx) {
                 Poll::Ready(Ok(0)) => return Err(ConnectionError::Closed),
-                Poll::Ready(Ok(_)) => self.read_timeout.progress(),
+                Poll::Ready(Ok(bytes)) => {
+                    self.read_timeout.progress();
+                    self.receipts.read(Flow::Calls, bytes);
+                }
                 Poll::Ready(Err(error)) => return Err(ConnectionError::Io(error)),
                 Poll::Pending => break,
             }
@@ -91,6 +105,7 @@ impl Duplex {
         cx: &mut Context<'_>,
         encode: impl FnMut(&mut Vec<u8>),
     ) -> Result<(), ConnectionError> {
+        self.watch.check(&self.receipts, &self.socket, &mut self.write_timeout);
         if self.poll_write(cx, encode).map_err(ConnectionError::Io)?.is_ready() {
             // At each check, the callee also looks whether its caller is cut off or removed.
             self.write_timeout.excuse(cx);

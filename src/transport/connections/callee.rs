@@ -31,7 +31,8 @@ pub(crate) async fn serve_calls<M>(
     bytes_max: usize,
     (socket, received): (BoxSocket, BytesMut),
 ) -> ConnectionError {
-    let mut duplex = Duplex::new(socket, received, &context.config);
+    let receipts = context.peers.find(from).map(|peer| peer.receipts.clone()).unwrap_or_default();
+    let mut duplex = Duplex::new(socket, received, &context.config, receipts);
     let mut callee = Callee {
         context,
         from,

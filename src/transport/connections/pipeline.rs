@@ -21,6 +21,7 @@ use super::context::TaskContext;
 use super::packed_request::pack_request;
 use crate::transport::net::client::HttpClient;
 use crate::transport::net::progress::ProgressTimeout;
+use crate::transport::net::receipts::{Flow, Watch};
 use crate::transport::peer::Peer;
 use crate::transport::peer::failures::Failures;
 use crate::transport::protocol::request::{MESSAGE_LINE, check_post_response, message_head};
@@ -237,7 +238,9 @@ impl<M: TransportMessage> Attached<M> {
             written?.map_err(ConnectionError::Io)?;
         }
         let mut progress = ProgressTimeout::new(config.timeouts.head);
+        let mut watch = Watch::new(Flow::Posted);
         let response = poll_fn(|cx| {
+            watch.check(&self.peer.receipts, &client.socket, &mut progress);
             if let Poll::Ready(timeout) = progress.poll_expired(cx) {
                 return Poll::Ready(Err(ConnectionError::ReadTimeout(timeout)));
             }
@@ -275,6 +278,7 @@ impl<M: TransportMessage> Attached<M> {
         })
         .await
         .inspect_err(|_| client.failed())?;
+        watch.end(&client.socket);
         if response.status != 204 {
             let (text, _) = client.text(&response, config.timeouts.head).await;
             return Ok(check_post_response(&response, &text, &self.context.identity).err());

@@ -3,8 +3,10 @@
 //! `crate::http` parses the framing. This file adds the socket and the timeout.
 
 use crate::http::{Body, Step};
+use crate::transport::net::receipts::{Flow, Receipts};
 use crate::transport::{BoxSocket, ConnectionError};
 use bytes::{Buf, Bytes, BytesMut};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, timeout};
@@ -24,11 +26,13 @@ pub(crate) const BYTES_PER_TIMEOUT_MIN: u32 = 64 << 10;
 pub(crate) struct BodyTimeout {
     timeout: Duration,
     left: Duration,
+    /// Set if the sender is to learn that its posted message arrives.
+    pub(crate) receipts: Option<Arc<Receipts>>,
 }
 
 impl BodyTimeout {
     pub(crate) fn new(timeout: Duration) -> Self {
-        Self { timeout, left: timeout }
+        Self { timeout, left: timeout, receipts: None }
     }
 
     async fn read(
@@ -40,6 +44,7 @@ impl BodyTimeout {
         let read = timeout(self.left, socket.read_buf(unparsed)).await;
         let read = read.map_err(|_| ConnectionError::SlowBody(self.timeout))?;
         let bytes = read.map_err(ConnectionError::Io)?;
+        self.receipts.as_ref().inspect(|it| it.read(Flow::Posted, bytes));
         let counted = u32::try_from(bytes).unwrap_or(u32::MAX).min(BYTES_PER_TIMEOUT_MIN);
         let restored = self.timeout * counted / BYTES_PER_TIMEOUT_MIN;
         self.left = (self.left.saturating_sub(start.elapsed()) + restored).min(self.timeout);

@@ -9,4 +9,5 @@ pub(crate) mod first;
 pub(crate) mod progress;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub(crate) mod proxy;
+pub(crate) mod receipts;
 pub(crate) mod socket;

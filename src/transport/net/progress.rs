@@ -51,6 +51,14 @@ impl ProgressTimeout {
         (self.checks.next, self.checks_left) = (now + self.first_half, CHECKS / 2);
     }
 
+    /// Records progress at an earlier time, unless there was some since then.
+    pub(crate) fn extend_from(&mut self, at: Instant) {
+        let end = |next, checks| next + self.checks.period() * checks;
+        if end(at + self.first_half, CHECKS / 2) > end(self.checks.next, self.checks_left) {
+            self.progress_at(at);
+        }
+    }
+
     /// Restarts the timeout, because the peer is not the cause of the wait. The next check comes soon, and wakes the caller.
     pub(crate) fn excuse(&mut self, cx: &mut Context<'_>) {
         (self.checks.next, self.checks_left) = (Instant::now() + self.checks.period(), CHECKS - 1);

@@ -88,6 +88,18 @@ pub(crate) fn limit_unsent(socket: &BoxSocket, bytes: u32) {
     let _ = (socket, bytes);
 }
 
+/// Sets [`SocketOptions::user_timeout`]. Returns the former value.
+pub(crate) fn replace_user_timeout(socket: &BoxSocket, new: Option<Duration>) -> Option<Duration> {
+    #[cfg(any(target_os = "linux", target_os = "android"))]
+    if let Some(socket) = (**socket).carrier().map(SockRef::from) {
+        let former = socket.tcp_user_timeout().ok()?;
+        return socket.set_tcp_user_timeout(new).ok().and(former);
+    }
+    #[cfg(not(any(target_os = "linux", target_os = "android")))]
+    let _ = (socket, new);
+    None
+}
+
 /// Delays TCP acknowledgements, so that one of them covers several reads.
 ///
 /// Most streams carry data in one direction only. On such a connection Linux sends an acknowledgement with each
@@ -165,6 +177,7 @@ pub struct SocketOptions {
     /// `TCP_USER_TIMEOUT`: how long written bytes may stay unacknowledged. 10 s by default. Linux only.
     ///
     /// It detects a dead host while the socket still accepts bytes. The write timeout cannot do that.
+    /// It is off while the peer reports that it receives the bytes, because Linux also counts a wait for a full proxy.
     pub user_timeout: Option<Duration>,
     /// `TCP_NOTSENT_LOWAT`: how many bytes the socket accepts before it can send them. 128 KiB by default.
     /// Linux only.

@@ -11,6 +11,7 @@ pub(crate) mod snapshot_places;
 
 use crate::raftpb::RaftMessage;
 use crate::transport::calls::PeerCalls;
+use crate::transport::net::receipts::Receipts;
 use crate::transport::peer::old_peers::Verdict;
 use crate::transport::peer::peer_status::PeerStatus;
 use crate::transport::peer::repeats::Repeats;
@@ -80,6 +81,7 @@ pub(crate) struct Peer {
     routes: [Route; 3],
     pub(crate) pipeline_counters: StreamCounters,
     pub(crate) repeats: Repeats,
+    pub(crate) receipts: Arc<Receipts>,
     /// The highest term in which this member has answered the appends of the peer. 0 if there is none.
     #[cfg(feature = "etcd-2")]
     term: AtomicU64,
@@ -165,6 +167,7 @@ impl Peer {
             routes: PipelineLane::ALL.map(Route::new),
             pipeline_counters: StreamCounters::default(),
             repeats: Repeats::default(),
+            receipts: Arc::default(),
             #[cfg(feature = "etcd-2")]
             term: AtomicU64::new(0),
             #[cfg(feature = "etcd-2")]

@@ -70,6 +70,10 @@ impl StreamCounters {
         since.map(|since| since.elapsed()).unwrap_or_default()
     }
 
+    pub(crate) fn written_bytes(&self) -> u64 {
+        self.written_bytes.load(Ordering::Relaxed)
+    }
+
     /// Returns how many messages were written completely.
     pub(crate) fn messages(&self) -> u64 {
         self.written_messages.load(Ordering::Relaxed)

@@ -8,7 +8,7 @@ use crate::buf::WriteQueue;
 use crate::codec::msgapp;
 use crate::codec::{CodecConfig, groups, message, msgappv2};
 use crate::error::EncodeError;
-use crate::raftpb::RaftMessage;
+use crate::raftpb::{Head, Message, Parts, RaftMessage};
 use crate::transport::protocol::identity::GROUP;
 use crate::transport::protocol::stream_codec::StreamCodec;
 
@@ -46,6 +46,15 @@ impl Encoder {
     pub(super) fn restore(&mut self, state: Option<msgappv2::State>) {
         if let (Self::MsgAppV2(encoder), Some(state)) = (self, state) {
             encoder.restore(state);
+        }
+    }
+
+    /// Encodes a link heartbeat, which may be a receipt. `TransportConfig::check` refuses limits that are too low for it.
+    pub(super) fn encode_heartbeat(&mut self, head: Head, queue: &mut WriteQueue) {
+        let heartbeat: Message = Parts::plain(head, Vec::new(), None);
+        match self {
+            Self::Groups(encoder) if head.commit != 0 => encoder.encode_receipt(&heartbeat, queue),
+            _ => drop(self.encode(GroupId(0), &heartbeat, queue)),
         }
     }
 

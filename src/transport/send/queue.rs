@@ -24,7 +24,7 @@ use super::shares::Shares;
 use crate::GroupId;
 #[cfg(feature = "etcd-2")]
 use crate::error::EncodeErrorKind;
-use crate::raftpb::{Message, MessageType, RaftMessage};
+use crate::raftpb::{Head, RaftMessage};
 use crate::transport::report::message_class::ClassCounts;
 use crate::transport::{Commits, Deferral, MessageClass, QueueLevel, QueueLimits, SendError};
 use std::collections::VecDeque;
@@ -439,11 +439,11 @@ impl SendQueue {
     }
 
     /// Returns a batch with one link heartbeat. Returns `None` if messages wait, because they replace the
-    /// heartbeat.
+    /// heartbeat. They do not replace a `receipt`.
     ///
     /// The writer calls this at each heartbeat tick. It also frees batches that were not needed since the
     /// last tick.
-    pub(crate) fn heartbeat(&self, number: u64) -> Option<TakenBatch> {
+    pub(crate) fn heartbeat(&self, number: u64, receipt: Option<Head>) -> Option<TakenBatch> {
         let mut guard = self.state();
         let state = &mut *guard;
         let is_idle = state.spare_min == state.spare.len();
@@ -458,19 +458,14 @@ impl SendQueue {
         let connection =
             state.connection.as_mut().filter(|connection| connection.number == number)?;
         // The writer is idle although messages wait if they wait for others.
-        if connection.begun.is_some()
-            || (!connection.is_idle && state.lanes.iter().any(|lane| !lane.batches.is_empty()))
-        {
+        let is_busy = !connection.is_idle && state.lanes.iter().any(|it| !it.batches.is_empty());
+        if connection.begun.is_some() || (is_busy && receipt.is_none()) {
             return None;
         }
         let mut batch = state.spare.pop().unwrap_or_default();
         batch.start(connection.format, BATCH_BYTES_MAX);
-        let encoder = &mut connection.encoder;
-        batch.put_heartbeat(|queue| {
-            let heartbeat = Message { message_type: MessageType::HEARTBEAT, ..Message::default() };
-            // `TransportConfig::check` refuses limits that are too low for a heartbeat.
-            let _ = encoder.encode(GroupId(0), &heartbeat, queue);
-        });
+        let head = receipt.unwrap_or_else(Head::link_heartbeat);
+        batch.put_heartbeat(|queue| connection.encoder.encode_heartbeat(head, queue));
         if batch.bytes() == 0 {
             recycle(&mut state.spare, batch);
             return None;

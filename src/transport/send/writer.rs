@@ -18,11 +18,13 @@ use super::slices::with_slices;
 use crate::http::LAST_CHUNK;
 use crate::transport::net::alarm::Ticks;
 use crate::transport::net::progress::ProgressTimeout;
+use crate::transport::net::receipts::{Flow, Issuer, Receipts, Watch};
 use crate::transport::report::stats::StreamCounters;
-use crate::transport::{BoxSocket, ConnectionError, Timeouts};
+use crate::transport::{BoxSocket, ConnectionError, StreamKind, Timeouts};
 use bytes::Buf;
+use socket2::SockRef;
 use std::future::{Future, poll_fn};
-use std::io;
+use std::io::{self, ErrorKind::Interrupted, ErrorKind::WouldBlock};
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncWrite, AsyncWriteExt, copy, sink};
@@ -40,7 +42,7 @@ pub(crate) enum Carriage {
     UntilClose,
     /// As the appends on a duplex connection.
     Appends,
-    /// As the answers on a duplex connection. They need no link heartbeats, because the appends have them.
+    /// As the answers on a duplex connection. Their only link heartbeats are receipts.
     Answers,
 }
 
@@ -70,6 +72,11 @@ pub(crate) struct StreamWriter<'a> {
     timeout: ProgressTimeout,
     /// The timeout has to begin again, because nothing was waiting or the socket has accepted bytes.
     has_progressed: bool,
+    receipts: &'a Receipts,
+    /// Follows the peer's receipts for this stream.
+    watch: Watch,
+    /// Set if this stream carries the receipts of this member.
+    issuer: Option<Issuer>,
 }
 
 impl<'a> StreamWriter<'a> {
@@ -85,6 +92,7 @@ impl<'a> StreamWriter<'a> {
         carriage: Carriage,
         is_packed: bool,
         on_written: &'a (dyn Fn(usize) + Sync),
+        receipts: &'a Receipts,
     ) -> Option<Self> {
         let is_chunked = carriage != Carriage::UntilClose;
         let format = BatchFormat { is_chunked, is_vectored: socket.is_write_vectored(), is_packed };
@@ -109,7 +117,22 @@ impl<'a> StreamWriter<'a> {
             heartbeats: Ticks::new(timeouts.heartbeat),
             timeout: ProgressTimeout::new(timeouts.write),
             has_progressed: true,
+            receipts,
+            watch: Watch::new(Flow::Messages),
+            issuer: (carriage == Carriage::Answers).then(|| Issuer::new(receipts, false)),
         })
+    }
+
+    /// Tells the writer which stream the peer has opened, and whether that peer understands receipts.
+    pub(crate) fn of_stream(mut self, kind: StreamKind, is_raftwire: bool) -> Self {
+        self.watch = Watch::new(kind.into());
+        match kind {
+            StreamKind::MsgApp => self.receipts.begin_appends(self.counters.written_bytes()),
+            StreamKind::Message => {
+                self.issuer = is_raftwire.then(|| Issuer::new(self.receipts, true))
+            }
+        }
+        self
     }
 
     /// Returns the number of the connection, counted from 1.
@@ -170,13 +193,8 @@ impl<'a> StreamWriter<'a> {
     }
 
     fn poll(&mut self, socket: &mut BoxSocket, cx: &mut Context<'_>) -> Poll<ConnectionError> {
-        while self.carriage != Carriage::Answers && self.heartbeats.poll(cx).is_ready() {
-            if let Some(joined) = &mut self.joined {
-                joined.free_if_unused();
-            }
-            if self.current.is_none() {
-                self.current = self.queue.heartbeat(self.number);
-            }
+        while self.heartbeats.poll(cx).is_ready() {
+            self.tick(socket);
         }
         if let Poll::Ready(ended) = self.poll_batches(socket, cx) {
             return Poll::Ready(ended.unwrap_or_else(ConnectionError::Io));
@@ -186,8 +204,40 @@ impl<'a> StreamWriter<'a> {
         }
         if std::mem::take(&mut self.has_progressed) {
             self.timeout.progress();
+        } else {
+            self.watch.check(self.receipts, socket, &mut self.timeout);
         }
         self.timeout.poll_expired(cx).map(ConnectionError::WriteTimeout)
+    }
+
+    /// Runs once in each heartbeat period.
+    #[cold]
+    fn tick(&mut self, socket: &BoxSocket) {
+        self.watch.check(self.receipts, socket, &mut self.timeout);
+        if let Some(joined) = &mut self.joined {
+            joined.free_if_unused();
+        }
+        match (&mut self.current, (**socket).as_tcp()) {
+            (None, _) => {
+                let receipt = self.issuer.as_mut().and_then(|it| it.next(self.receipts));
+                if receipt.is_some() || self.carriage != Carriage::Answers {
+                    self.current = self.queue.heartbeat(self.number, receipt);
+                }
+            }
+            // Linux wakes the writer only when a third of the buffer is free, but accepts bytes much earlier.
+            // Without receipts, as with etcd, only that shows the progress.
+            (Some(TakenBatch { batch, .. }), Some(socket))
+                if self.is_blocked && batch.written.is_none() =>
+            {
+                let sent =
+                    with_slices(batch.buffer(), |it| SockRef::from(socket).send_vectored(it));
+                batch.written = match sent {
+                    Err(error) if matches!(error.kind(), WouldBlock | Interrupted) => None,
+                    sent => Some(sent),
+                };
+            }
+            (Some(_), _) => {}
+        }
     }
 
     /// Writes batch after batch. Returns the reason once the connection is detached.

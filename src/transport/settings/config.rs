@@ -423,9 +423,8 @@ pub struct Timeouts {
     /// How long the socket of an outgoing stream may accept no byte. 5 s by default. A large entry may take
     /// longer, as long as there is progress.
     ///
-    /// Linux reports progress only once a third of the socket's buffer is free. The buffer may grow to 4 MiB,
-    /// and then a link below 300 KB/s seems to make no progress. On slower links set
-    /// [`send_bytes`](crate::transport::SocketOptions::send_bytes). 128 KiB are enough for 60 KB/s.
+    /// Buffers of sockets and proxies can hide the progress on a slow link. So it also counts as progress if the peer reports
+    /// that it has read further bytes. etcd and releases before 0.1.6 do not report that.
     pub write: Duration,
     /// The time between two link heartbeats. 5/3 s by default. etcd ends a stream that is silent for 5 s.
     pub heartbeat: Duration,

@@ -33,6 +33,7 @@ mod remotes;
 mod secret;
 mod secure;
 mod shared_port;
+mod slow_links;
 mod snapshot_parts;
 mod snapshots;
 mod stopping;

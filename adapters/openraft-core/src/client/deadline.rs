@@ -11,10 +11,14 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The sender cannot see bytes move through the buffers of sockets and proxies, or to the follower's disk. They get the
-/// time that they need at this rate.
+/// The sender cannot see bytes move to the follower's disk. An older node also sends no receipts for those that arrive
+/// from the buffers of sockets and proxies. The bytes get the time that they need at this rate.
 const HIDDEN_BYTES_PER_SECOND: u32 = 32 << 10;
 const HIDDEN_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// From this size on, requests wait for the node's receipts. The first one comes within the node's heartbeat period.
+const RECEIPT_BYTES_MIN: usize = 8 << 10;
+const FIRST_RECEIPT_MAX: Duration = Duration::from_secs(2);
 
 /// Each timeout doubles the next one, up to this length. So a node that is always slow still succeeds.
 const DOUBLED_MAX: Duration = Duration::from_secs(5);
@@ -39,7 +43,10 @@ enum Queue {
     NotChecked,
     /// The requests are queued until the transport has written this many bytes to the node in total.
     Until(u64),
-    Left,
+    /// The requests have left the queue. They lie within this many bytes of the stream.
+    Left(u64),
+    /// The node's receipts show that it is reading these bytes.
+    Arriving(u64),
 }
 
 impl Deadline {
@@ -77,13 +84,18 @@ impl Deadline {
         cx: &mut Context<'_>,
     ) -> Poll<Duration> {
         let hidden = Duration::from_secs(bytes as u64) / HIDDEN_BYTES_PER_SECOND;
-        let allowed = self.timeout.saturating_add(hidden.min(HIDDEN_TIME_MAX));
+        let is_large = bytes >= RECEIPT_BYTES_MIN;
+        let hidden_min = if is_large { FIRST_RECEIPT_MAX } else { Duration::ZERO };
+        let allowed = self.timeout.saturating_add(hidden.clamp(hidden_min, HIDDEN_TIME_MAX));
         loop {
-            let wait =
-                if matches!(self.queue, Queue::Left) { allowed } else { allowed.min(CHECK_PERIOD) };
+            let wait = if matches!(self.queue, Queue::Left(_)) {
+                allowed
+            } else {
+                allowed.min(CHECK_PERIOD)
+            };
             let Some(due) = self.since.checked_add(wait) else { return Poll::Pending };
             ready!(self.alarm.poll(due, cx));
-            if self.was_queued(target) {
+            if self.was_under_way(target, is_large) {
                 self.since = Instant::now();
             } else if wait == allowed {
                 target.timeouts.fetch_add(1, Relaxed);
@@ -92,23 +104,31 @@ impl Deadline {
         }
     }
 
-    /// Returns true if the requests were in the queue at any time since the last call.
-    fn was_queued<R: Release>(&mut self, target: &Target<R>) -> bool {
-        let before = std::mem::replace(&mut self.queue, Queue::Left);
+    /// Returns true if the requests were in the queue, or arriving, at any time since the last call.
+    fn was_under_way<R: Release>(&mut self, target: &Target<R>, is_large: bool) -> bool {
+        let before = std::mem::replace(&mut self.queue, Queue::Left(0));
         // Heartbeats take another stream than appends.
         if self.heartbeat_interval.is_some() {
             return false;
         }
-        let Some(peer) = target.link.host.transport.peer(target.member) else { return false };
+        let transport = &target.link.host.transport;
+        let Some(peer) = transport.peer(target.member) else { return false };
         let stream = peer.stream(StreamKind::MsgApp);
         let written = stream.written_bytes + peer.pipeline.written_bytes;
         let queued = (stream.queue + peer.pipeline.queue).bytes as u64;
-        self.queue = match before {
-            Queue::NotChecked if queued > 0 => Queue::Until(written + queued),
-            Queue::Until(end) if queued > 0 && written < end => Queue::Until(end),
-            Queue::Until(_) => Queue::Left,
-            Queue::NotChecked | Queue::Left => return false,
+        let is_arriving = |end| is_large && transport.is_reading_appends(target.member, end);
+        let was_under_way;
+        (self.queue, was_under_way) = match before {
+            Queue::NotChecked if queued > 0 => (Queue::Until(written + queued), true),
+            Queue::NotChecked => (Queue::Left(stream.written_bytes), false),
+            Queue::Until(end) if queued > 0 && written < end => (before, true),
+            Queue::Until(_) => (Queue::Left(stream.written_bytes), true),
+            Queue::Left(end) | Queue::Arriving(end) if is_arriving(end) => {
+                (Queue::Arriving(end), true)
+            }
+            Queue::Arriving(end) => (Queue::Left(end), true),
+            Queue::Left(_) => (before, false),
         };
-        true
+        was_under_way
     }
 }

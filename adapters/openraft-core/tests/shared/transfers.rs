@@ -3,6 +3,7 @@
 use super::simulated::{MS, cluster, start};
 use crate::adapter::Serde;
 use openraft::Config;
+use raftwire::transport::StreamKind;
 use raftwire_testkit::links::Links;
 use tokio::time::{Instant, sleep};
 
@@ -20,6 +21,23 @@ async fn a_new_node_gets_a_large_entry_once() {
         learner.applied(leader.add_learner(2).await).await;
         assert!(learner.pairs() == leader.pairs());
         assert!(links.sent_bytes(1) < bytes + (1 << 20), "{} bytes", links.sent_bytes(1));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_entry_that_waits_in_the_socket_is_sent_once() {
+    for bytes in [40 << 10, 600 << 10] {
+        let links = Links::with_rate(20 << 10, MS);
+        let leader = cluster(&links, 1, Serde).await.remove(0);
+        let learner = start(&links, 2, Config::default()).await;
+        learner.applied(leader.add_learner(2).await).await;
+        let index = leader.write("large", &"v".repeat(bytes)).await;
+        sleep(u32::try_from(bytes / 20).unwrap() * MS).await;
+        learner.applied(index).await;
+        sleep(3000 * MS).await;
+        let stats = leader.host.transport().stats().remove(0);
+        let written = usize::try_from(stats.stream(StreamKind::MsgApp).written_bytes).unwrap();
+        assert!((bytes..bytes + bytes / 2).contains(&written), "{written} bytes for {bytes}");
     }
 }
 

@@ -83,8 +83,9 @@ pub(crate) async fn serve_connection<M: TransportMessage>(
         carriage,
         is_packed,
         &on_written,
+        &peer.receipts,
     );
-    let Some(writer) = writer else {
+    let Some(writer) = writer.map(|it| it.of_stream(kind, connection.server.is_raftwire)) else {
         return;
     };
     let direction = Direction::Outgoing;
@@ -130,6 +131,9 @@ enum Requested {
 ///
 /// Pipelined requests then share a write, and a client that never reads holds little memory.
 const RESPONSES_BYTES_MAX: usize = 16 << 10;
+
+/// A posted message gets receipts if it has this many bytes.
+const RECEIPT_BYTES_MIN: u64 = 16 << 10;
 
 /// An accepted connection that has not opened a stream.
 struct Connection<'a, M: TransportMessage> {
@@ -369,7 +373,10 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
         });
         #[allow(clippy::indexing_slicing, reason = "the array has a place for both values")]
         let room = &context.chunked_room[usize::from(self.is_peer)];
+        // Small messages on one lane must not excuse another lane that is stuck.
+        let is_large = request.body.bytes_left().is_none_or(|bytes| bytes >= RECEIPT_BYTES_MIN);
         let body = self.body(&mut request.body);
+        body.timeout.receipts = peer.as_ref().filter(|_| is_large).map(|it| it.receipts.clone());
         #[cfg(feature = "compression")]
         let received = match context.identity.compresses_with(&request.head.headers) {
             true => receiver.receive_packed(body).await,

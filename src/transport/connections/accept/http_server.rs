@@ -34,6 +34,8 @@ pub(super) struct HttpServer {
     /// The length of the incomplete head when it was last parsed, or 0.
     incomplete: usize,
     greeter: Greeter,
+    /// Whether raftwire has asked for the stream, and not etcd.
+    pub(super) is_raftwire: bool,
 }
 
 /// What the caller does next.
@@ -103,6 +105,7 @@ impl HttpServer {
             unparsed: BytesMut::new(),
             incomplete: 0,
             greeter: Greeter::default(),
+            is_raftwire: false,
         }
     }
 
@@ -183,11 +186,11 @@ impl HttpServer {
             }
             Ok(Endpoint::Stream { codec, from }) => {
                 let closes = !head.keeps_alive();
-                let names_urls = is_raftwire(&head.headers);
+                self.is_raftwire = is_raftwire(&head.headers);
                 write_stream_head(
                     identity,
                     &http_date(now()),
-                    names_urls,
+                    self.is_raftwire,
                     is_packed,
                     is_chunked,
                     closes,

@@ -326,6 +326,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
     ) -> Result<Delivered, ConnectionError> {
         self.context.emit(&Event::Read { peer: self.peer.id, kind: self.kind });
         self.counters.read(bytes);
+        self.peer.receipts.read(self.kind.into(), bytes);
         self.since_yield.bytes += bytes;
         self.timeout.progress_at(now);
         self.busy_poll.received(now);
@@ -385,7 +386,11 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
                         self.counters.deviated();
                     }
                     let head = frame.message.head();
-                    if head.is_link_heartbeat() || is_cut {
+                    if head.is_link_heartbeat() {
+                        self.peer.receipts.receive(&head);
+                        continue;
+                    }
+                    if is_cut {
                         continue;
                     }
                     let (class, group) =

@@ -176,6 +176,7 @@ impl<M: TransportMessage> StreamReader<M> {
         if self.kind == StreamKind::MsgApp {
             grow_receive_buffer(&socket, UNREAD_APPEND_BYTES);
         }
+        peer.receipts.begin_reading(self.kind.into());
         let config = &context.config;
         let plain =
             |body, early| Delivery::new(context, peer, codec, body, config.pool.clone(), early);
@@ -209,6 +210,7 @@ impl<M: TransportMessage> StreamReader<M> {
             carriage,
             false,
             &on_written,
+            &peer.receipts,
         );
         let Some(mut writer) = writer else { return ConnectionError::Stopped };
         writer.run(&mut socket, |socket, cx| delivery.poll(socket, cx)).await

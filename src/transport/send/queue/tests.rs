@@ -70,7 +70,7 @@ fn frees_unused_batches_of_an_idle_stream() {
     write_all(&queue, number);
     assert!(queue.state().spare.len() >= 40);
     for _ in 0..20 {
-        let heartbeat = queue.heartbeat(number);
+        let heartbeat = queue.heartbeat(number, None);
         queue.next(number, heartbeat, Waker::noop());
     }
     assert!(queue.state().spare.len() <= SPARE_IDLE + 1);
@@ -119,14 +119,14 @@ fn is_written_directly(queue: &SendQueue, bytes: usize) -> bool {
 #[tokio::test]
 async fn only_lone_appends_are_written_directly_and_never_beside_a_link_heartbeat() {
     let (queue, number, _sockets) = direct_queue().await;
-    let heartbeat = queue.heartbeat(number);
+    let heartbeat = queue.heartbeat(number, None);
     assert!(!is_written_directly(&queue, 10));
     let Next::Write(batch) = queue.next(number, heartbeat, Waker::noop()) else {
         panic!("no batch")
     };
     queue.next(number, Some(batch), Waker::noop());
 
-    assert!(is_written_directly(&queue, 10) && queue.heartbeat(number).is_none());
+    assert!(is_written_directly(&queue, 10) && queue.heartbeat(number, None).is_none());
     assert!(!is_written_directly(&queue, 10));
     write_all(&queue, number);
     assert_eq!(queue.level(), QueueLevel::default());
@@ -154,6 +154,7 @@ async fn a_read_timeout_does_not_end_the_body_within_a_direct_write() {
     let (queue, _, [near, mut far]) = direct_queue().await;
     near.writable().await.unwrap();
     let (mut near, (counters, timeouts)) = (Box::new(near) as _, Default::default());
+    let receipts = Default::default();
     let mut writer = StreamWriter::attach(
         &near,
         &queue,
@@ -163,6 +164,7 @@ async fn a_read_timeout_does_not_end_the_body_within_a_direct_write() {
         Carriage::Appends,
         false,
         &drop,
+        &receipts,
     )
     .unwrap();
     while !is_written_directly(&queue, 8 << 20) {

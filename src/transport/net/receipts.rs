@@ -1,0 +1,168 @@
+//! Receipts: a member tells its peer that the peer's bytes still arrive.
+//!
+//! The buffers of sockets and proxies hold megabytes, and take new bytes only in large steps. So on a slow link a writer
+//! may see no progress for minutes. Only the reader sees it.
+//!
+//! A receipt is a link heartbeat with two fields. `commit` has a bit for each [`Flow`] that has made progress since the last
+//! heartbeat period. `index` is the number of bytes that were read from the current `msgapp` stream. Receipts travel on the
+//! `message` stream, and with the answers on a duplex connection. Only raftwire gets them. Older releases ignore them.
+
+use super::progress::ProgressTimeout;
+use super::socket::replace_user_timeout;
+use crate::raftpb::Head;
+use crate::transport::{BoxSocket, StreamKind};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Fewer bytes in a heartbeat period get no receipt. So an idle link has none, and single bytes keep nothing alive.
+const PROGRESS_BYTES_MIN: u64 = 1 << 10;
+
+/// The connections whose progress a receipt reports, in the order of their bits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Flow {
+    Appends,
+    Messages,
+    Posted,
+    Calls,
+}
+
+const FLOWS: usize = 4;
+
+impl From<StreamKind> for Flow {
+    fn from(kind: StreamKind) -> Self {
+        match kind {
+            StreamKind::MsgApp => Self::Appends,
+            StreamKind::Message => Self::Messages,
+        }
+    }
+}
+
+/// What this member has read from one peer, and what that peer has confirmed.
+#[derive(Debug, Default)]
+pub(crate) struct Receipts {
+    read_bytes: [AtomicU64; FLOWS],
+    confirmed: Mutex<Confirmed>,
+}
+
+#[derive(Debug, Default)]
+struct Confirmed {
+    /// When the last receipt for each flow has come.
+    times: [Option<Instant>; FLOWS],
+    /// The `index` of the last receipt for appends.
+    append_bytes: u64,
+    /// The bytes that were written to earlier streams of appends.
+    earlier_bytes: u64,
+}
+
+impl Receipts {
+    fn confirmed(&self) -> MutexGuard<'_, Confirmed> {
+        self.confirmed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records that a stream from the peer has opened.
+    pub(crate) fn begin_reading(&self, flow: Flow) {
+        self.read_bytes[flow as usize].store(0, Relaxed);
+    }
+
+    #[inline]
+    pub(crate) fn read(&self, flow: Flow, bytes: usize) {
+        self.read_bytes[flow as usize].fetch_add(bytes as u64, Relaxed);
+    }
+
+    /// Records that a stream of appends to the peer has opened.
+    pub(crate) fn begin_appends(&self, earlier_bytes: u64) {
+        let mut confirmed = self.confirmed();
+        (confirmed.times[Flow::Appends as usize], confirmed.earlier_bytes) = (None, earlier_bytes);
+    }
+
+    /// Records a link heartbeat of the peer.
+    #[cold]
+    pub(crate) fn receive(&self, heartbeat: &Head) {
+        let has = |flow: usize| heartbeat.commit & (1 << flow) != 0;
+        let mut confirmed = self.confirmed();
+        for flow in (0..FLOWS).filter(|flow| has(*flow)) {
+            confirmed.times[flow] = Some(Instant::now());
+        }
+        if has(Flow::Appends as usize) {
+            confirmed.append_bytes = heartbeat.index;
+        }
+    }
+
+    /// Whether a receipt for appends has come `within` this time, and has confirmed less than `written_bytes`.
+    pub(crate) fn is_reading_appends(&self, written_bytes: u64, within: Duration) -> bool {
+        let Confirmed { times, append_bytes, earlier_bytes } = *self.confirmed();
+        times[Flow::Appends as usize].is_some_and(|at| at.elapsed() < within)
+            && earlier_bytes.saturating_add(append_bytes) < written_bytes
+    }
+}
+
+/// Makes the receipts that one connection carries.
+#[derive(Debug)]
+pub(crate) struct Issuer {
+    /// How many of the flows it reports.
+    flows: usize,
+    read_bytes: [u64; FLOWS],
+}
+
+impl Issuer {
+    /// Returns an issuer for all flows, or for the appends only.
+    pub(crate) fn new(receipts: &Receipts, has_all_flows: bool) -> Self {
+        let read_bytes = receipts.read_bytes.each_ref().map(|it| it.load(Relaxed));
+        Self { flows: if has_all_flows { FLOWS } else { 1 }, read_bytes }
+    }
+
+    /// Returns the receipt for the time since the last call, if there was progress.
+    pub(crate) fn next(&mut self, receipts: &Receipts) -> Option<Head> {
+        let now = receipts.read_bytes.each_ref().map(|it| it.load(Relaxed));
+        let before = std::mem::replace(&mut self.read_bytes, now);
+        let has_progressed =
+            |it: &usize| now[*it].saturating_sub(before[*it]) >= PROGRESS_BYTES_MIN;
+        let commit = (0..self.flows).filter(has_progressed).map(|flow| 1 << flow).sum();
+        let index = now[Flow::Appends as usize];
+        (commit != 0).then_some(Head { commit, index, ..Head::link_heartbeat() })
+    }
+}
+
+/// Follows the receipts for one socket.
+#[derive(Debug)]
+pub(crate) struct Watch {
+    flow: Flow,
+    /// The time of the last receipt, or else when the watch began.
+    last: Instant,
+    /// The socket's `TCP_USER_TIMEOUT` while it is turned off.
+    suspended: Option<Duration>,
+}
+
+impl Watch {
+    pub(crate) fn new(flow: Flow) -> Self {
+        Self { flow, last: Instant::now(), suspended: None }
+    }
+
+    /// Extends `timeout` if a receipt has come since the last call.
+    ///
+    /// While receipts come, `TCP_USER_TIMEOUT` is off. It would also end a connection whose proxy has a full buffer.
+    pub(crate) fn check(
+        &mut self,
+        receipts: &Receipts,
+        socket: &BoxSocket,
+        timeout: &mut ProgressTimeout,
+    ) {
+        let last = receipts.confirmed().times[self.flow as usize];
+        if let Some(last) = last.filter(|last| *last > self.last) {
+            self.last = last;
+            timeout.extend_from(last);
+            self.suspended = self.suspended.or_else(|| replace_user_timeout(socket, None));
+        } else if self.suspended.is_some_and(|length| self.last.elapsed() >= length / 2) {
+            self.end(socket);
+        }
+    }
+
+    /// Turns `TCP_USER_TIMEOUT` on again.
+    pub(crate) fn end(&mut self, socket: &BoxSocket) {
+        if let Some(timeout) = self.suspended.take() {
+            replace_user_timeout(socket, Some(timeout));
+        }
+    }
+}
