@@ -8,9 +8,9 @@ use openraft::errors::{ClientWriteError, Fatal, RaftError};
 use openraft::raft::ClientWriteResponse;
 use openraft::storage::RaftStateMachine;
 use openraft::type_config::alias::LogIdOf;
-use openraft::{LogIdOptionExt, Raft, ReadPolicy};
+use openraft::{Raft, ReadPolicy};
 use raftwire_openraft_core::BoxError;
-use raftwire_openraft_core::internal::{Answers, BoxFuture, Local, NotWritten, Written};
+use raftwire_openraft_core::internal::{Answers, BoxFuture, Local, NotWritten, ReadMark, Written};
 
 raftwire_openraft_core::define_forwarder!(Ten);
 
@@ -103,10 +103,10 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Local<Ten<C>, C::R> for Own<C, S> {
         })
     }
 
-    fn applied(&self, count: u64) -> BoxFuture<'_, Option<()>> {
+    fn applied(&self, mark: ReadMark<Ten<C>>) -> BoxFuture<'_, Option<()>> {
         let mut metrics = self.0.metrics();
         Box::pin(async move {
-            while metrics.borrow_watched().last_applied.next_index() < count {
+            while !mark.is_reached(metrics.borrow_watched().last_applied.as_ref()) {
                 metrics.changed().await.ok()?;
             }
             Some(())

@@ -4,9 +4,9 @@ use crate::types::RaftTypes;
 use crate::wire::Nine;
 use openraft::impls::OneshotResponder;
 use openraft::raft::ClientWriteResponse;
-use openraft::{LogId, LogIdOptionExt, Raft, ServerState};
+use openraft::{LogId, Raft, ServerState};
 use raftwire_openraft_core::BoxError;
-use raftwire_openraft_core::internal::{Answers, BoxFuture, Local, NotWritten, Written};
+use raftwire_openraft_core::internal::{Answers, BoxFuture, Local, NotWritten, ReadMark, Written};
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use tokio::sync::Mutex;
 
@@ -115,10 +115,10 @@ impl<C: RaftTypes<Responder = OneshotResponder<C>>> Local<Nine<C>, C::R> for Own
         })
     }
 
-    fn applied(&self, count: u64) -> BoxFuture<'_, Option<()>> {
+    fn applied(&self, mark: ReadMark<Nine<C>>) -> BoxFuture<'_, Option<()>> {
         let mut metrics = self.raft.metrics();
         Box::pin(async move {
-            metrics.wait_for(|it| it.last_applied.next_index() >= count).await.ok().map(drop)
+            metrics.wait_for(|it| mark.is_reached(it.last_applied.as_ref())).await.ok().map(drop)
         })
     }
 }

@@ -85,6 +85,7 @@ pub mod internal {
     pub use crate::host::calls::{Call, Calls, REQUESTS_MAX};
     pub use crate::host::groups::BoxFuture;
     pub use crate::wire::append::{Append, ENTRIES_MAX, Encoded, Outcome, REQUEST_BYTES, Received};
+    pub use crate::wire::forwarded::ReadMark;
     pub use crate::wire::id::{NodeId, member_id};
     pub use crate::wire::release::{Content, Leader, Release};
     pub use crate::wire::{ANSWER, Ballot, Codec, Meta, Nodes, Refusal, failure, not_valid};

@@ -20,7 +20,7 @@ use crate::error::{Error, ErrorKind};
 use crate::format::{BoxError, Coder};
 use crate::group::link::Link;
 use crate::host::groups::{BoxFuture, Forwarded};
-use crate::wire::forwarded::{Answer, READ, REST, WRITE, WRITES};
+use crate::wire::forwarded::{Answer, READ, REST, ReadMark, WRITE, WRITES};
 use crate::wire::id::member;
 use crate::wire::release::Release;
 use bytes::{Bytes, BytesMut};
@@ -72,8 +72,8 @@ pub trait Local<R: Release, T>: Send + Sync {
     /// Waits until the raft has started or stopped, and returns the end of its log.
     fn last_log_id(&self) -> BoxFuture<'_, Option<R::LogId>>;
 
-    /// Waits until so many entries are applied. Returns `None` if the raft has stopped.
-    fn applied(&self, count: u64) -> BoxFuture<'_, Option<()>>;
+    /// Waits until the applied entries reach `mark`. Returns `None` if the raft has stopped.
+    fn applied(&self, mark: ReadMark<R>) -> BoxFuture<'_, Option<()>>;
 }
 
 /// The log id and the response of a command.
@@ -287,12 +287,23 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
 
     pub async fn ensure_linearizable(&self) -> Result<(), Error> {
         let start = Instant::now();
-        let (leader, Answer { applied, .. }) = self.ask_leader(None, start).await?;
-        match timeout(self.left(start), self.shared.local.applied(applied)).await {
-            Ok(applied) => applied.ok_or_else(Error::stopped),
-            Err(_) => Err(self.timed_out(format_args!(
-                "this node has not applied the {applied} entries of its leader, node {leader}"
-            ))),
+        let Shared { link, local, .. } = &*self.shared;
+        loop {
+            let (leader, answer) = self.ask_leader(None, start).await?;
+            let mark = link.codec.read_confirmed(answer);
+            let (count, has_log_id) = (mark.count, mark.log_id.is_some());
+            let applied = tokio::select! {
+                biased;
+                applied = timeout(self.left(start), local.applied(mark)) => applied,
+                // The log of the next leader may never reach a bare count.
+                Some(_) = async { local.leader(Some(&leader)).await }, if !has_log_id => continue,
+            };
+            return match applied {
+                Ok(applied) => applied.ok_or_else(Error::stopped),
+                Err(_) => Err(self.timed_out(format_args!(
+                    "this node has not applied the {count} entries of its leader, node {leader}"
+                ))),
+            };
         }
     }
 
@@ -421,7 +432,7 @@ impl<R: Release, T: Send + 'static> Forwarded for Shared<R, T> {
             }),
             _ => Box::pin(async move {
                 let answer = match self.restart.read(&*self.local).await {
-                    Ok(applied) => Answer::of_read(applied),
+                    Ok(log_id) => self.link.codec.confirmed(log_id.as_ref()),
                     Err(error) => Answer::refused(error.to_string(), false),
                 };
                 Ok(answer.into_bytes())

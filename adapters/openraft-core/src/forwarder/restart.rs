@@ -21,14 +21,17 @@ impl<R: Release> Restart<R> {
         self.0.get_or_init(|| local.last_log_id()).await.as_ref()
     }
 
-    /// Confirms the leadership. Returns how many entries a node must apply before it reads.
-    pub(crate) async fn read<T>(&self, local: &dyn Local<R, T>) -> Result<u64, BoxError> {
+    /// Confirms the leadership. Returns the last entry that a node must apply before it reads.
+    pub(crate) async fn read<T>(
+        &self,
+        local: &dyn Local<R, T>,
+    ) -> Result<Option<R::LogId>, BoxError> {
         let last = self.last_log_id(local).await;
         let read = local.read().await?;
         // The log ids of a later term are greater, so only a leader in its old term waits.
         if read.as_ref() < last {
             return Err("it has restarted, and has not committed its log again".into());
         }
-        Ok(read.map_or(0, |read| R::split_log_id(&read).1.saturating_add(1)))
+        Ok(read)
     }
 }

@@ -12,6 +12,7 @@
 //!
 //! The answers travel in parts, and `forwarder/parts.rs` ends each part with a ticket of 8 bytes.
 
+use super::append::next_index;
 use super::details::LogId;
 use super::release::Release;
 use super::{Codec, one_line};
@@ -62,7 +63,7 @@ pub(crate) struct Answer {
     log_id: Option<LogId>,
     #[prost(bytes = "bytes", tag = "4")]
     pub(crate) response: Bytes,
-    /// How many entries a node must apply before it reads.
+    /// How many entries a node must apply before it reads. Releases up to 0.1.5 send no `log_id` with it.
     #[prost(uint64, tag = "5")]
     pub(crate) applied: u64,
     /// The error of one write in a batch. The command may still have been applied.
@@ -81,10 +82,6 @@ impl Answer {
 
     pub(crate) fn failed(error: BoxError) -> Self {
         Self { failure: Some(one_line(&error.to_string())), ..Self::default() }
-    }
-
-    pub(crate) fn of_read(applied: u64) -> Self {
-        Self { applied, ..Self::default() }
     }
 
     pub(crate) fn into_bytes(self) -> Bytes {
@@ -110,7 +107,36 @@ impl Answer {
     }
 }
 
+/// What a node must apply before it reads.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct ReadMark<R: Release> {
+    pub(crate) count: u64,
+    pub(crate) log_id: Option<R::LogId>,
+}
+
+impl<R: Release> ReadMark<R> {
+    /// Returns whether a node may read once it has applied this entry.
+    ///
+    /// The leader may have named an entry that never commits, and the log of its successor may be shorter. Any entry of a later
+    /// leader has a greater log id, and follows all that was committed before the read.
+    pub fn is_reached(&self, applied: Option<&R::LogId>) -> bool {
+        next_index::<R>(applied) >= self.count
+            || self.log_id.as_ref().is_some_and(|log_id| applied >= Some(log_id))
+    }
+}
+
 impl<R: Release> Codec<R> {
+    /// The count alone is safe. So a log id that cannot be encoded or decoded fails no read.
+    pub(crate) fn confirmed(&self, log_id: Option<&R::LogId>) -> Answer {
+        let (applied, log_id) = (next_index::<R>(log_id), self.log_id(log_id).ok().flatten());
+        Answer { applied, log_id, ..Answer::default() }
+    }
+
+    pub(crate) fn read_confirmed(&self, answer: Answer) -> ReadMark<R> {
+        ReadMark { count: answer.applied, log_id: self.read_log_id(answer.log_id).ok().flatten() }
+    }
+
     pub(crate) fn written(&self, log_id: &R::LogId, response: Bytes) -> Result<Answer, BoxError> {
         Ok(Answer { log_id: self.log_id(Some(log_id))?, response, ..Answer::default() })
     }

@@ -1,11 +1,13 @@
-//! Linearizable reads after a restart, and under load.
+//! Linearizable reads after a restart or a change of the leader, and under load.
 
-use super::cluster::{group, host};
+use super::cluster::{Node, group, host};
 use super::simulated::{MS, cluster};
-use crate::adapter::Serde;
-use crate::store::Store;
-use openraft::RaftSnapshotBuilder;
+use crate::adapter::{BoxError, Format, Serde};
+use crate::store::{Command, Store};
+use bytes::Bytes;
+use openraft::raft::AppendEntriesRequest;
 use openraft::storage::RaftStateMachine;
+use openraft::{RaftSnapshotBuilder, Vote};
 use raftwire_testkit::links::Links;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -35,6 +37,67 @@ async fn a_leader_that_restarts_alone_serves_reads() {
     node.put("color", "blue").await;
     node.restart(Serde, Store::default()).await;
     assert_eq!(node.get("color").await.unwrap(), "blue");
+}
+
+/// No follower takes a `Clear`, nor any entry after it.
+#[derive(Clone, Copy)]
+struct WithoutClear;
+
+impl Format<Command> for WithoutClear {
+    fn encode(command: &Command) -> Result<Bytes, BoxError> {
+        Serde::encode(command)
+    }
+
+    fn decode(bytes: Bytes) -> Result<Command, BoxError> {
+        match Serde::decode(bytes)? {
+            Command::Clear => Err("not this one".into()),
+            command => Ok(command),
+        }
+    }
+}
+
+/// Begins a read on the second node, and stops the leader while that read waits for entries.
+async fn read_while_the_leader_stops(nodes: &[Node]) {
+    let stopping = async {
+        sleep(100 * MS).await;
+        nodes[0].stop().await;
+        nodes[2].lead().await;
+        Instant::now()
+    };
+    let (read, elected) = tokio::join!(nodes[1].get("color"), stopping);
+    assert!(read.unwrap() == "blue" && elected.elapsed() < 1000 * MS);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_succeeds_although_the_entries_of_its_leader_are_replaced() {
+    let nodes = cluster(&Links::new(1000, MS), 3, WithoutClear).await;
+    nodes[1..].iter().for_each(|node| node.raft.runtime_config().elect(false));
+    nodes[0].put("color", "blue").await;
+    for raft in std::iter::repeat_n(nodes[0].raft.clone(), 20) {
+        tokio::spawn(async move { raft.client_write(Command::Clear).await });
+    }
+    sleep(100 * MS).await;
+    // The leader is deposed, and wins again. Its reads then wait for a blank entry that follows the 20.
+    let vote = Vote::new_committed(nodes[0].term().await + 1, 2);
+    let heartbeat =
+        AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+    assert!(nodes[0].raft.append_entries(heartbeat).await.is_ok());
+    sleep(10 * MS).await;
+    nodes[0].lead().await;
+    let read = nodes[0].forwarder.clone().with_timeout(100 * MS).ensure_linearizable().await;
+    assert!(read.unwrap_err().to_string().contains("has not applied"));
+    read_while_the_leader_stops(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_that_a_leader_of_0_1_5_has_confirmed_outlives_that_leader() {
+    let nodes = cluster(&Links::new(1000, MS), 3, Serde).await;
+    nodes[1..].iter().for_each(|node| node.raft.runtime_config().elect(false));
+    nodes[0].put("color", "blue").await;
+    // The answer has only the field `applied`, with 100 entries.
+    let answer = |_| async { Ok(Bytes::from_static(&[5 << 3, 100])) };
+    nodes[0].host.transport().answer_calls("raftwire.read", answer);
+    read_while_the_leader_stops(&nodes).await;
 }
 
 #[tokio::test(start_paused = true)]
