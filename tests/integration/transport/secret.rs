@@ -140,3 +140,26 @@ async fn a_node_without_an_id_calls_an_address_if_it_has_the_secret_and_the_clus
     assert_eq!(ask("hunter3", 7).await.unwrap_err(), "Connection(SecretMismatch)");
     assert_eq!(ask("hunter2", 8).await.unwrap_err(), "Connection(ClusterMismatch)");
 }
+
+#[tokio::test]
+async fn the_clones_of_a_secret_derive_its_keys_once() {
+    let new = || (0..4_u8).fold(Secret::new("hunter2"), |secret, other| secret.or([other]));
+    let time_to_start = |secret| {
+        let began = Instant::now();
+        let _member = Member::of(config_with(1, |config| config.secret = Some(secret)));
+        began.elapsed()
+    };
+    let with_new = (0..3).map(|_| time_to_start(new())).min().unwrap();
+    let with_clone = std::iter::repeat_n(new(), 20).map(time_to_start).min().unwrap();
+    assert!(with_clone * 4 < with_new, "{with_clone:?} against {with_new:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_secret_has_other_keys_in_each_cluster() {
+    let used = Secret::new("hunter2");
+    let elsewhere =
+        config_with(1, |it| (it.cluster, it.secret) = (ClusterId(99), Some(used.clone())));
+    Transport::<Message>::new(elsewhere).unwrap();
+    let [one, _two] = pair_of([Some(used), Some(Secret::new("hunter2"))]).await;
+    assert!(all_open(&one.peer(2)));
+}

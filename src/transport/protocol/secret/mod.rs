@@ -16,12 +16,17 @@ pub(crate) use prover::Prover;
 
 use crate::ClusterId;
 use scram::Keys;
+use std::collections::HashMap;
 use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError};
 
 /// Names the proof of a connection, in each later request on it.
 ///
 /// A proxy may put the requests of several clients on one connection. Only the client that made the proof knows this value.
 pub(crate) const SESSION: &str = "X-Raftwire-Session";
+
+/// For how many clusters a secret keeps its keys.
+const CLUSTERS_MAX: usize = 256;
 
 /// A secret that all members of a cluster share. Set it as [`TransportConfig::secret`](crate::transport::TransportConfig::secret).
 ///
@@ -29,6 +34,8 @@ pub(crate) const SESSION: &str = "X-Raftwire-Session";
 ///
 /// **A secret encrypts nothing.** Without TLS, someone on the network path can read and change all traffic, and take over
 /// a connection. They can also test guesses against a recorded proof. So use at least 16 random bytes.
+///
+/// The first transport or call with a secret derives its keys, which takes milliseconds. Clones share those keys, so keep the value.
 ///
 /// ```
 /// use raftwire::transport::Secret;
@@ -39,8 +46,14 @@ pub(crate) const SESSION: &str = "X-Raftwire-Session";
 #[derive(Clone)]
 #[must_use]
 pub struct Secret {
-    values: Vec<Vec<u8>>,
+    values: Vec<Arc<Value>>,
     is_optional: bool,
+}
+
+struct Value {
+    bytes: Vec<u8>,
+    /// The keys for each salt so far.
+    keys: Mutex<HashMap<Vec<u8>, Keys>>,
 }
 
 impl Secret {
@@ -53,7 +66,8 @@ impl Secret {
     ///
     /// A member that dials tries its secrets in order, and its peer reports each one that is wrong.
     pub fn or(mut self, other: impl AsRef<[u8]>) -> Self {
-        self.values.push(other.as_ref().to_vec());
+        self.values
+            .push(Arc::new(Value { bytes: other.as_ref().to_vec(), keys: Mutex::default() }));
         self
     }
 
@@ -66,13 +80,24 @@ impl Secret {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.values.iter().any(Vec::is_empty)
+        self.values.iter().any(|value| value.bytes.is_empty())
     }
 }
 
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Secret").field("is_optional", &self.is_optional).finish_non_exhaustive()
+    }
+}
+
+impl Value {
+    /// Holds the lock while it derives the keys, so that concurrent calls do not repeat that work.
+    fn keys(&self, salt: &[u8]) -> Keys {
+        let mut keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
+        if keys.len() > CLUSTERS_MAX {
+            keys.clear();
+        }
+        keys.entry(salt.to_vec()).or_insert_with(|| Keys::derive(&self.bytes, salt)).clone()
     }
 }
 
@@ -88,7 +113,7 @@ pub(crate) struct Keyring {
 impl Keyring {
     pub(crate) fn new(secret: &Secret, cluster: ClusterId) -> Self {
         let salt = format!("raftwire {cluster}").into_bytes();
-        let keys = secret.values.iter().map(|value| Keys::derive(value, &salt)).collect();
+        let keys = secret.values.iter().map(|value| value.keys(&salt)).collect();
         Self { salt, keys, is_optional: secret.is_optional }
     }
 }
