@@ -209,6 +209,7 @@ impl TransportConfig {
             (!self.version.is_at_least(&self.version_min), "version is below version_min"),
             (timeouts.connect.is_zero(), "the connect timeout is 0"),
             (timeouts.head.is_zero(), "the head timeout is 0"),
+            (timeouts.first_byte.is_zero(), "the wait for a first byte is 0"),
             (timeouts.idle.is_zero(), "the idle timeout is 0"),
             (timeouts.read.is_zero(), "the read timeout is 0"),
             (timeouts.write.is_zero(), "the write timeout is 0"),
@@ -410,6 +411,12 @@ pub struct Timeouts {
     /// A peer sends its request as soon as it is connected, so 5 s leave time for two lost packets. For
     /// connections from peers' addresses the limit applies to each request.
     pub head: Duration,
+    /// How long a [shared port](crate::transport::Acceptor) waits for the first byte of a connection. 750 ms by default.
+    ///
+    /// A silent connection then goes to the application. So each client of a server that speaks first waits this long, but
+    /// not longer than [`head`](Self::head). A peer sends as soon as it is connected, and the default leaves time for two
+    /// lost packets. A slower peer reaches the application instead, and dials again.
+    pub first_byte: Duration,
     /// How long a connection from a peer's address stays open without a request. 15 s by default. etcd sends a
     /// probe every 4 s, so its connections are never closed while a probe is on its way.
     pub idle: Duration,
@@ -453,6 +460,7 @@ impl Default for Timeouts {
         Self {
             connect: Duration::from_secs(2),
             head: Duration::from_secs(5),
+            first_byte: Duration::from_millis(750),
             idle: Duration::from_secs(15),
             read: Duration::from_secs(5),
             write: Duration::from_secs(5),

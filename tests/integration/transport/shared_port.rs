@@ -87,6 +87,11 @@ async fn bind(has_tls: bool) -> (TcpListener, PeerUrl) {
     (listener, url.parse().unwrap())
 }
 
+/// A test with these settings does not end if it waits for a slow connection.
+fn be_patient(config: &mut TransportConfig) {
+    (config.timeouts.head, config.timeouts.first_byte) = (ms(3_600_000), ms(3_600_000));
+}
+
 /// Posts to the application. Returns the answer, and the address of the client.
 async fn post(
     url: &PeerUrl,
@@ -125,8 +130,8 @@ async fn check(framework: Framework, has_tls: bool) {
         Member::of(config_with(id, |config| {
             config.tls = has_tls.then(|| of_peers.member());
             config.secret = (framework == Framework::Tonic).then(|| Secret::new("a"));
-            // If anything waited for the slow connections, the test would not end.
-            (config.timeouts.probe, config.timeouts.head) = (ms(50), ms(3_600_000));
+            be_patient(config);
+            config.timeouts.probe = ms(50);
         }))
     });
     let (stop, meeting) = (CancellationToken::new(), Arc::new(Barrier::new(2)));
@@ -198,7 +203,7 @@ async fn a_tonic_server_without_raftwire_is_an_old_peer() {
 #[tokio::test]
 async fn a_stream_opens_from_single_bytes_and_outlives_the_listener() {
     raftwire_testkit::deadline();
-    let member = Member::with_peer_and(|config| config.timeouts.head = ms(60_000));
+    let member = Member::with_peer_and(be_patient);
     let (listener, url) = bind(false).await;
     let listener = member.transport.share(listener).unwrap();
     let mut socket = TcpStream::connect(address_of(&url)).await.unwrap();
@@ -238,20 +243,178 @@ async fn the_application_gets_silent_incomplete_and_long_requests_with_all_bytes
 #[tokio::test]
 async fn a_shared_port_with_tls_serves_no_peer_without_it() {
     let authority = Authority::new();
-    let two = Member::of(config_with(2, |config| {
-        (config.tls, config.cleartext) = (Some(authority.member()), Cleartext::Allow);
-    }));
+    for cleartext in [Cleartext::Warn, Cleartext::Refuse] {
+        let two = Member::of(config_with(2, |config| {
+            (config.tls, config.cleartext) = (Some(authority.member()), cleartext);
+        }));
+        let (listener, url) = bind(false).await;
+        let _listener = two.transport.share(listener).unwrap();
+        let one = Member::of(default_config(1));
+        one.transport.add_peer(MemberId(2), &[url]).unwrap();
+        wait_until("the refusal", || !one.recorder.events("NeedsTls").is_empty()).await;
+    }
+}
+
+#[tokio::test]
+async fn a_shared_port_that_allows_cleartext_serves_peers_with_and_without_tls() {
+    let authority = Authority::new();
+    let members = [1, 2, 3].map(|id| {
+        Member::of(config_with(id, |config| {
+            config.tls = (id != 1).then(|| authority.member());
+            config.cleartext = Cleartext::Allow;
+        }))
+    });
+    let (mut listeners, mut addresses) = (Vec::new(), Vec::new());
+    for member in &members {
+        let (listener, url) = bind(false).await;
+        listeners.push(member.transport.share(listener).unwrap());
+        addresses.push(address_of(&url));
+    }
+    let links = [(1, 2, "http"), (2, 1, "http"), (2, 3, "https"), (3, 2, "https")];
+    for (from, to, scheme) in links {
+        let url = format!("{scheme}://{}", addresses[to - 1]).parse().unwrap();
+        members[from - 1].transport.add_peer(MemberId(to as u64), &[url]).unwrap();
+    }
+    let is_open = |&(from, to, _): &(usize, usize, _)| all_open(&members[from - 1].peer(to as u64));
+    wait_until("all streams", || links.iter().all(is_open)).await;
+}
+
+#[tokio::test]
+async fn a_client_of_a_server_that_speaks_first_waits_only_for_the_first_byte() {
+    let member = Member::of(config_with(1, |config| config.timeouts.head = ms(3_600_000)));
     let (listener, url) = bind(false).await;
-    let _listener = two.transport.share(listener).unwrap();
-    let one = Member::of(default_config(1));
-    one.transport.add_peer(MemberId(2), &[url]).unwrap();
-    wait_until("the refusal", || !one.recorder.events("NeedsTls").is_empty()).await;
+    let mut listener = member.transport.share(listener).unwrap();
+    let mut begun = TcpStream::connect(address_of(&url)).await.unwrap();
+    begun.write_all(b"GET /raft").await.unwrap();
+    let silent = TcpStream::connect(address_of(&url)).await.unwrap();
+    let (_, from) = timeout(ms(30_000), listener.accept()).await.unwrap().unwrap();
+    assert_eq!(from, silent.local_addr().unwrap());
+}
+
+#[tokio::test]
+async fn a_peer_that_was_too_slow_gets_in_when_it_dials_again() {
+    let members =
+        [1, 2].map(|id| Member::of(config_with(id, |config| config.timeouts.first_byte = ms(100))));
+    let [(one, to_one), (two, to_two), (relay, to_relay)] =
+        [bind(false).await, bind(false).await, bind(false).await];
+    let _listener = members[0].transport.share(one).unwrap();
+    let mut listener = members[1].transport.share(two).unwrap();
+    members[0].transport.detect_old_peers();
+    members[0].transport.add_peer(MemberId(2), &[to_relay]).unwrap();
+    members[1].transport.add_peer(MemberId(1), &[to_one]).unwrap();
+    // The relay holds back all bytes until the application has greeted a connection.
+    let greeted = CancellationToken::new();
+    let held = greeted.clone();
+    tokio::spawn(async move {
+        while let Ok((mut near, _)) = relay.accept().await {
+            let (mut far, held) = (TcpStream::connect(address_of(&to_two)).await?, held.clone());
+            tokio::spawn(async move {
+                held.cancelled().await;
+                tokio::io::copy_bidirectional(&mut near, &mut far).await
+            });
+        }
+        io::Result::Ok(())
+    });
+    tokio::spawn(async move {
+        while let Ok((mut socket, _)) = listener.accept().await {
+            let _ = socket.write_all(b"220 ready\r\n").await;
+            greeted.cancel();
+        }
+    });
+    wait_until("all streams", || all_open(&members[0].peer(2)) && all_open(&members[1].peer(1)))
+        .await;
+    wait_until("the verdict", || members[0].transport.is_old_peer(MemberId(2)) == Some(false))
+        .await;
+}
+
+/// Runs a test in a process that may open 64 files.
+#[cfg(target_os = "linux")]
+fn with_few_files(test: impl AsyncFnOnce(Member, raftwire::transport::SharedListener, SocketAddr)) {
+    use nix::sys::resource::{Resource, setrlimit};
+    raftwire_testkit::alone(|| {
+        setrlimit(Resource::RLIMIT_NOFILE, 64, 64).unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async {
+            let (member, (listener, url)) = (Member::with_peer_and(be_patient), bind(false).await);
+            let listener = member.transport.share(listener).unwrap();
+            timeout(ms(60_000), test(member, listener, address_of(&url))).await.unwrap();
+        });
+    });
+}
+
+/// The connections of these clients wait for the server, and their own ends take no files.
+#[cfg(target_os = "linux")]
+fn send_and_leave(address: SocketAddr, count: usize) {
+    for _ in 0..count {
+        io::Write::write_all(&mut std::net::TcpStream::connect(address).unwrap(), b"x").unwrap();
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn open_all_files() -> Vec<fs::File> {
+    std::iter::from_fn(|| fs::File::open("/dev/null").ok()).collect()
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn clients_that_wait_leave_the_process_its_files() {
+    with_few_files(async |_member, mut listener, address| {
+        let (free, mut served) = (open_all_files().len(), Vec::new());
+        send_and_leave(address, 100);
+        for (count, ahead_max) in [(20, 9), (free - 4, 2)] {
+            while served.len() < count {
+                served.push(listener.accept().await.unwrap());
+            }
+            sleep(ms(250)).await;
+            let left = open_all_files().len();
+            assert!(left + count + ahead_max >= free, "{left} of {free} with {count} clients");
+        }
+        for _ in served.len()..100 {
+            assert_eq!(listener.accept().await.unwrap().0.read_u8().await.unwrap(), b'x');
+        }
+    });
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_peer_passes_the_clients_that_wait() {
+    with_few_files(async |_member, _listener, address| {
+        send_and_leave(address, 8);
+        let mut socket = TcpStream::connect(address).await.unwrap();
+        let request =
+            stream_request(MESSAGE, 2, 1).replacen("\r\n", "\r\nUser-Agent: raftwire/0\r\n", 1);
+        socket.write_all(request.as_bytes()).await.unwrap();
+        assert!(read_head(&mut socket).await.starts_with("HTTP/1.1 200"));
+    });
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn silent_clients_do_not_block_a_port_with_few_files() {
+    with_few_files(async |_member, mut listener, address| {
+        let _silent = [(); 30].map(|()| std::net::TcpStream::connect(address).unwrap());
+        send_and_leave(address, 1);
+        while listener.accept().await.unwrap().0.into_std().unwrap().peek(&mut [0]).is_err() {}
+    });
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_shared_port_waits_until_there_are_files_again() {
+    with_few_files(async |member, mut listener, address| {
+        send_and_leave(address, 1);
+        let (files, began) = (open_all_files(), Instant::now());
+        wait_until("three errors", || member.recorder.events("cannot accept").len() >= 3).await;
+        assert!(began.elapsed() >= ms(200));
+        drop(files);
+        listener.accept().await.unwrap();
+    });
 }
 
 #[tokio::test]
 async fn a_connection_that_ends_within_its_request_is_not_held() {
     raftwire_testkit::deadline();
-    let member = Member::of(config_with(1, |config| config.timeouts.head = ms(3_600_000)));
+    let member = Member::of(config_with(1, be_patient));
     let (listener, url) = bind(false).await;
     let mut listener = member.transport.share(listener).unwrap();
     TcpStream::connect(address_of(&url)).await.unwrap().write_u8(b'G').await.unwrap();

@@ -4,7 +4,9 @@
 
 use super::owner::{Owner, owner};
 use crate::transport::api::tasks::Tasks;
-use crate::transport::{Event, Transport, TransportConfig, TransportMessage};
+use crate::transport::net::first::{First, first};
+use crate::transport::{Cleartext, Event, Transport, TransportConfig, TransportMessage};
+use std::future::pending;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use std::{fmt, io};
@@ -23,6 +25,8 @@ const PAUSE_MAX: Duration = Duration::from_millis(64);
 ///
 /// A peer names raftwire in its `User-Agent`. With TLS it offers the protocol `raftwire` by ALPN, and gets a handshake with the
 /// transport's certificates. If you have your own [`Dial`](crate::transport::Dial) with TLS, offer that protocol after `http/1.1`.
+///
+/// A transport with TLS admits peers without it only with [`Cleartext::Allow`]. Those peers show no certificate.
 #[derive(Clone)]
 pub struct Acceptor {
     config: Arc<TransportConfig>,
@@ -56,29 +60,43 @@ impl Acceptor {
     /// Gives the connection to the transport if it comes from a peer. Otherwise returns it, with all its bytes unread.
     ///
     /// Call this in the connection's own task, because it waits for the first bytes. It returns a silent connection after
+    /// [`Timeouts::first_byte`](crate::transport::Timeouts::first_byte), and one with a part of a request after
     /// [`Timeouts::head`](crate::transport::Timeouts::head). Once the transport has stopped, it closes the connections of peers.
     pub async fn filter(&self, socket: TcpStream) -> Option<TcpStream> {
-        let owner = timeout(self.config.timeouts.head, self.find_owner(&socket)).await;
-        if !matches!(owner, Ok(Ok(Owner::Transport))) {
+        self.filter_until(socket, pending()).await
+    }
+
+    /// Also returns the connection if `impatience` ends before the owner is known.
+    pub(super) async fn filter_until(
+        &self,
+        socket: TcpStream,
+        impatience: impl Future<Output = ()>,
+    ) -> Option<TcpStream> {
+        let owner = timeout(self.config.timeouts.head, self.find_owner(&socket));
+        let First::Left(Ok(Ok(Owner::Transport { has_tls }))) = first(owner, impatience).await
+        else {
             return Some(socket);
-        }
+        };
+        // A peer that must use TLS gets an alert from the handshake, which tells it so.
+        let adds_tls = has_tls || self.config.cleartext != Cleartext::Allow;
         // This fails if the peer has left or the transport has stopped.
-        let _ = self.transport.upgrade()?.take(socket);
+        let _ = self.transport.upgrade()?.take(socket, adds_tls);
         None
     }
 
     async fn find_owner(&self, socket: &TcpStream) -> io::Result<Owner> {
+        timeout(self.config.timeouts.first_byte, socket.peek(&mut [0])).await??;
         let mut pause = PAUSE_MIN;
         loop {
             let is_closed = socket.ready(Interest::READABLE).await?.is_read_closed();
-            let mut first = vec![0; PEEK_BYTES_MAX];
-            let len = socket.peek(&mut first).await?;
-            first.truncate(len);
-            match owner(&first, &self.config.head) {
+            let mut bytes = vec![0; PEEK_BYTES_MAX];
+            let len = socket.peek(&mut bytes).await?;
+            bytes.truncate(len);
+            match owner(&bytes, &self.config.head) {
                 Some(owner) => return Ok(owner),
                 None if is_closed || len == PEEK_BYTES_MAX => return Ok(Owner::Application),
                 // A slow connection holds no buffer while it waits.
-                None => drop(first),
+                None => drop(bytes),
             }
             // A socket with unread bytes is always readable, so the task cannot wait for further ones.
             sleep(pause).await;
@@ -99,18 +117,18 @@ impl fmt::Debug for Acceptor {
 
 /// A transport with any type of message.
 trait Receiver: Send + Sync {
-    fn take(&self, socket: TcpStream) -> io::Result<()>;
+    fn take(&self, socket: TcpStream, adds_tls: bool) -> io::Result<()>;
     fn report(&self, error: &io::Error);
 }
 
 impl<M: TransportMessage> Receiver for Tasks<M> {
-    fn take(&self, socket: TcpStream) -> io::Result<()> {
+    fn take(&self, socket: TcpStream, adds_tls: bool) -> io::Result<()> {
         let ((context, runtime), from) = (self.running()?, socket.peer_addr()?);
         let _ = context.config.socket.apply(&socket);
         // Move the socket to the transport's runtime. Otherwise each read would wake a thread of the application first.
         let _runtime = runtime.enter();
         let socket = TcpStream::from_std(socket.into_std()?)?;
-        Ok(self.serve(Box::new(socket), Some(from), false, context.config.has_tls())?)
+        Ok(self.serve(Box::new(socket), Some(from), false, adds_tls)?)
     }
 
     fn report(&self, error: &io::Error) {

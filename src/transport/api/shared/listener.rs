@@ -3,6 +3,7 @@
 //! `acceptor.rs` passes the other connections to the transport.
 
 use super::Acceptor;
+use super::lobby::{Lobby, Seat, can_spare_file};
 use crate::transport::connections::accept::{ERROR_PAUSE, concerns_one_connection};
 use crate::transport::{Transport, TransportMessage};
 use std::future::poll_fn;
@@ -30,7 +31,11 @@ type Accepted = (TcpStream, SocketAddr);
 /// | axum 0.8, with the feature `axum` | `axum::serve(listener, app)`. For `ConnectInfo`, pass `listener.tap_io(\|_\| ())` |
 /// | any other | [`accept`](Self::accept) |
 ///
-/// The sockets have `TCP_NODELAY`. If 4096 of them wait for the application, further ones are closed.
+/// The sockets have `TCP_NODELAY`.
+///
+/// The listener accepts ahead of the application, so that peers can pass the clients that wait. It uses about an eighth of the
+/// files that the process may open, and only two if three quarters are open. Further clients and peers wait in the system's
+/// queue, as with a plain listener. If 4096 accepted sockets wait for the application, further ones are closed.
 ///
 /// Dropping this closes the port. The open connections of peers go on until the transport stops. So raft still commits
 /// during a graceful shutdown. A snapshot or a first call to this member needs a new connection, and fails.
@@ -38,7 +43,7 @@ type Accepted = (TcpStream, SocketAddr);
 pub struct SharedListener {
     /// The task has a weak reference, so that the port closes without waiting for the task.
     listener: Arc<TcpListener>,
-    accepted: mpsc::Receiver<Accepted>,
+    accepted: mpsc::Receiver<(Accepted, Seat)>,
     task: AbortHandle,
 }
 
@@ -62,21 +67,23 @@ impl<M: TransportMessage> Transport<M> {
 async fn accept_all(
     listener: Weak<TcpListener>,
     acceptor: Acceptor,
-    sender: mpsc::Sender<Accepted>,
+    sender: mpsc::Sender<(Accepted, Seat)>,
 ) {
-    let mut undecided = JoinSet::new();
+    let (mut undecided, lobby) = (JoinSet::new(), Arc::<Lobby>::default());
     loop {
+        let has_room = |seats| listener.upgrade().is_some_and(|it| can_spare_file(&*it, seats));
+        lobby.wait_for_room(has_room).await;
         // Without the listener, this task is about to be aborted.
         match poll_fn(|cx| listener.upgrade().map_or(Poll::Pending, |it| it.poll_accept(cx))).await
         {
             Ok((socket, from)) => {
                 while undecided.try_join_next().is_some() {}
-                let (acceptor, sender) = (acceptor.clone(), sender.clone());
+                let (acceptor, sender, seat) = (acceptor.clone(), sender.clone(), lobby.enter());
                 undecided.spawn(async move {
-                    if let Some(socket) = acceptor.filter(socket).await {
+                    if let Some(socket) = acceptor.filter_until(socket, seat.impatience()).await {
                         // tonic sets this by default, but only on a listener that it has bound itself.
                         let _ = socket.set_nodelay(true);
-                        let _ = sender.try_send((socket, from));
+                        let _ = sender.try_send(((socket, from), seat));
                     }
                 });
             }
@@ -97,10 +104,8 @@ impl SharedListener {
     /// Fails only if the runtime in which the listener was created has ended. Errors of the system become
     /// [`Event::NotAccepted`](crate::transport::Event::NotAccepted), and the listener tries again.
     pub async fn accept(&mut self) -> io::Result<(TcpStream, SocketAddr)> {
-        self.accepted
-            .recv()
-            .await
-            .ok_or_else(|| io::Error::other("the listener's runtime has ended"))
+        let accepted = self.accepted.recv().await.map(|(accepted, _)| accepted);
+        accepted.ok_or_else(|| io::Error::other("the listener's runtime has ended"))
     }
 
     /// Returns the address of the port.
@@ -123,7 +128,7 @@ impl futures_core::Stream for SharedListener {
     type Item = io::Result<TcpStream>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.accepted.poll_recv(cx).map(|next| next.map(|(socket, _)| Ok(socket)))
+        self.accepted.poll_recv(cx).map(|next| next.map(|((socket, _), _)| Ok(socket)))
     }
 }
 
@@ -134,7 +139,7 @@ impl axum::serve::Listener for SharedListener {
 
     async fn accept(&mut self) -> Accepted {
         match self.accepted.recv().await {
-            Some(accepted) => accepted,
+            Some((accepted, _)) => accepted,
             // axum's listeners have no way to end.
             None => std::future::pending().await,
         }

@@ -6,10 +6,11 @@
 //! ```
 //!
 //! The acceptor looks at the first bytes of a connection, and leaves them in the socket. So both sides get a plain `TcpStream`,
-//! and each makes its own TLS handshake. `owner.rs` interprets the bytes.
+//! and each makes its own TLS handshake. `owner.rs` interprets the bytes. `lobby.rs` limits the connections that wait.
 
 mod acceptor;
 mod listener;
+mod lobby;
 mod owner;
 
 pub use acceptor::Acceptor;

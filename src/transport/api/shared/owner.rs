@@ -10,14 +10,14 @@ use crate::transport::protocol::identity::is_raftwire;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Owner {
     Application,
-    Transport,
+    Transport { has_tls: bool },
 }
 
 /// Returns `None` if more bytes are needed.
 pub(super) fn owner(bytes: &[u8], limits: &HeadLimits) -> Option<Owner> {
     #[cfg(feature = "tls-no-provider")]
     if crate::tls::is_hello_of_peer(bytes)? {
-        return Some(Owner::Transport);
+        return Some(Owner::Transport { has_tls: true });
     }
     let may_begin_with = |start: &str| start.bytes().zip(bytes).all(|(one, other)| one == *other);
     // A proxy may pass on the whole URL.
@@ -25,7 +25,7 @@ pub(super) fn owner(bytes: &[u8], limits: &HeadLimits) -> Option<Owner> {
         return Some(Owner::Application);
     }
     Some(match RequestHead::parse(bytes, limits).transpose()? {
-        Ok((head, _)) if is_raftwire(&head.headers) => Owner::Transport,
+        Ok((head, _)) if is_raftwire(&head.headers) => Owner::Transport { has_tls: false },
         _ => Owner::Application,
     })
 }
@@ -36,7 +36,7 @@ mod tests {
 
     #[test]
     fn no_part_of_a_request_has_another_owner_than_the_whole() {
-        let ours = Owner::Transport;
+        let ours = Owner::Transport { has_tls: false };
         for (request, expected) in [
             ("GET /raft/probing HTTP/1.1\r\nHost: a\r\nUser-Agent: raftwire/0.1\r\n\r\n", ours),
             ("POST http://a/raft HTTP/1.1\r\nuser-agent: raftwire/0.1\r\n\r\n\0\0", ours),

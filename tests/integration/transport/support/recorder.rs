@@ -181,7 +181,9 @@ impl MessageHandler<Message> for Recorder {
             Event::Failed { peer, kind, error, .. } => {
                 format!("{kind} from {peer} failed: {error:?}")
             }
-            Event::Dropped { .. } | Event::Cleartext { .. } => event.to_string(),
+            Event::Dropped { .. } | Event::Cleartext { .. } | Event::NotAccepted { .. } => {
+                event.to_string()
+            }
             Event::Refused { status, reason, .. } => format!("refused {status:?}: {reason}"),
             Event::NotPosted { peer, error, .. } => format!("post to {peer} failed: {error:?}"),
             Event::Unhealthy { peer, error, .. } => format!("{peer} is unhealthy: {error:?}"),
