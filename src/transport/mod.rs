@@ -156,7 +156,7 @@ pub use net::alarm::Alarm;
 pub use net::proxy::Proxies;
 #[doc(hidden)]
 pub use net::proxy::{Dialer, Purpose, Via};
-pub use net::socket::{BoxSocket, Dial, DialFuture, Socket, SocketOptions, TcpDial};
+pub use net::socket::{BoxSocket, Dial, DialFuture, ResolveFuture, Socket, SocketOptions, TcpDial};
 #[cfg(feature = "compression")]
 #[doc(hidden)]
 pub use protocol::compression::Unpacker;

@@ -119,7 +119,7 @@ fn follow_addresses<C: RaftTypes, S: RaftStateMachine<C>>(
                 metrics.changed().await.ok()?;
             }
             let membership = server.borrow_watched().membership_config.clone();
-            link.learn(&release::members::<C>(&membership));
+            link.learn(&release::members::<C>(&membership), membership.log_id().clone());
             tokio::select! {
                 changed = server.changed() => changed.ok()?,
                 () = link.new_leader() => {}

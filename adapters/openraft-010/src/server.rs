@@ -36,7 +36,7 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Server<C, S> {
 /// Returns the answer to a request for a vote, a pre-vote or a transfer.
 async fn answer<C: RaftTypes, S: RaftStateMachine<C>>(
     raft: &Raft<C, S>,
-    link @ Link { host, codec, .. }: &Link<Ten<C>>,
+    link @ Link { codec, .. }: &Link<Ten<C>>,
     peer: MemberId,
     message: Message,
 ) -> Result<Message, BoxError> {
@@ -44,7 +44,6 @@ async fn answer<C: RaftTypes, S: RaftStateMachine<C>>(
         MessageType::VOTE | MessageType::PRE_VOTE => {
             let sender = link.sender(peer, &message).map_err(not_valid)?;
             let request = release::read_vote_request(codec, sender, &message).map_err(not_valid)?;
-            host.hear_candidate(peer);
             let response = match message.message_type {
                 MessageType::VOTE => raft.vote(request).await?,
                 _ => raft.pre_vote(request).await?,

@@ -19,18 +19,26 @@ use openraft::{RPCTypes, Snapshot, SnapshotSegmentId, Vote};
 use raftwire::raftpb::MessageType;
 use raftwire_openraft_core::internal::{Ballot, Codec, Target};
 use std::marker::PhantomData;
+use std::time::Duration;
 
 /// Sends the requests of one group to one node. openraft creates it through a [`Network`](crate::Network).
 #[derive(Debug)]
 pub struct Client<C: RaftTypes, S = Chunks> {
     pub(crate) target: Target<Nine<C>>,
     pub(crate) appends: Appends<C>,
+    /// openraft tells its setting only as the time limit of an append.
+    heartbeat_interval: Option<Duration>,
     snapshots: PhantomData<S>,
 }
 
 impl<C: RaftTypes, S> Client<C, S> {
     pub(crate) fn new(target: Target<Nine<C>>, notices: Notices<C>) -> Self {
-        Self { target, appends: Appends::new(notices), snapshots: PhantomData }
+        Self {
+            target,
+            appends: Appends::new(notices),
+            heartbeat_interval: None,
+            snapshots: PhantomData,
+        }
     }
 }
 
@@ -40,6 +48,7 @@ impl<C: RaftTypes, S: Snapshots<C>> RaftNetwork<C> for Client<C, S> {
         request: AppendEntriesRequest<C>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<C::NodeId>, RpcError<C, RaftError<C::NodeId>>> {
+        self.heartbeat_interval = Some(option.hard_ttl());
         let response = self.appends.append(&self.target, request, option.hard_ttl()).await;
         response.map_err(|fault| wire::error(RPCTypes::AppendEntries, fault))
     }
@@ -96,6 +105,6 @@ impl<C: RaftTypes, S: Snapshots<C>> RaftNetwork<C> for Client<C, S> {
     }
 
     fn backoff(&self) -> Backoff {
-        self.appends.pause.backoff()
+        self.appends.pause.backoff(self.heartbeat_interval)
     }
 }

@@ -116,7 +116,7 @@ fn follow_addresses<C: RaftTypes>(
                 .await
                 .ok()?;
             let membership = server.borrow_and_update().membership_config.clone();
-            link.learn(membership.membership());
+            link.learn(membership.membership(), membership.log_id().clone());
             tokio::select! {
                 changed = server.changed() => changed.ok()?,
                 () = link.new_leader() => {}

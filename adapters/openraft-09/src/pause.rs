@@ -40,13 +40,15 @@ impl Pause {
         end.is_some()
     }
 
-    /// Returns a backoff that is zero during a pause.
+    /// Returns a backoff that is zero during a pause, and otherwise two heartbeat intervals.
     ///
     /// openraft keeps a backoff until a call succeeds. A node that was down, and now refuses entries, still needs heartbeats.
-    pub(crate) fn backoff(&self) -> Backoff {
+    /// With openraft's own backoff, a node that is back may reach its election timeout first.
+    pub(crate) fn backoff(&self, heartbeat_interval: Option<Duration>) -> Backoff {
+        let wait = heartbeat_interval.unwrap_or(HEARTBEAT_INTERVAL).saturating_mul(2).min(PAUSE);
         let end = self.0.clone();
         Backoff::new(std::iter::repeat_with(move || {
-            if lock(&end).is_some() { Duration::ZERO } else { PAUSE }
+            if lock(&end).is_some() { Duration::ZERO } else { wait }
         }))
     }
 }

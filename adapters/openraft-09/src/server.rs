@@ -31,7 +31,6 @@ impl<C: RaftTypes, S> Server<C, S> {
 
     fn vote(&self, caller: Caller, Ballot { vote, last, .. }: Ballot<Nine<C>>) {
         let (link, raft) = (self.link.clone(), self.raft.clone());
-        link.host.hear_candidate(caller.peer);
         self.link.spawn(Place::Vote, caller, async move {
             let answer = |VoteResponse { vote, last_log_id: last, vote_granted: flag }| {
                 link.codec.vote_answer(Ballot { vote, last, flag })

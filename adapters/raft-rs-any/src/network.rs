@@ -85,7 +85,7 @@ impl<R: RaftCrate> Network<R> {
         self.inbox.clone()
     }
 
-    /// Returns the transport, which has the listeners, calls and statistics, and `remove_peer` and `stop`.
+    /// Returns the transport, which has the listeners, calls and statistics, and `forget_peer`, `remove_peer` and `stop`.
     #[must_use]
     pub const fn transport(&self) -> &Transport<WireMessage> {
         &self.transport

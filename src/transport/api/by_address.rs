@@ -61,7 +61,7 @@ async fn reach(
     let transport = Transport::new(config).map_err(failed)?;
     transport.start(Arc::new(|_, _: Message| {}), &Handle::current()).map_err(failed)?;
     let (context, _) = transport.tasks.running().map_err(failed)?;
-    let unknown = Peer::new(MemberId(0), urls, &context.config);
+    let unknown = Peer::new(MemberId(0), urls, &context.config, Arc::default());
     let mut client = HttpClient::connect(Purpose::Upgrade, &context, &unknown, url).await?;
     let member = client.greet(&context, url, None).await?.member;
     let member = member.ok_or(CallErrorKind::Unsupported)?;

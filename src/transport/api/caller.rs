@@ -12,6 +12,7 @@ use crate::transport::calls::{Call, CallError, CallErrorKind};
 use crate::transport::connections::context::TaskContext;
 use crate::transport::net::client::HttpClient;
 use crate::transport::peer::Peer;
+use crate::transport::protocol::identity::Process;
 use crate::transport::protocol::request::{calls_request, check_calls_response};
 use crate::transport::{ConnectionError, PeerUrl, Purpose, Transport, TransportMessage};
 use crate::{GroupId, MemberId};
@@ -179,16 +180,17 @@ impl LinkTask {
             // Otherwise callers that retry would dial a dead peer in a tight loop.
             if let Some(at) = refused_at {
                 let pause = context.config.redial.wait_min.saturating_sub(at.elapsed());
-                let _ = time::timeout(pause, peer.urls_updated()).await;
+                let wakes = peer.contact().wakes();
+                peer.pause(pause, wakes).await;
             }
             let mut why = ConnectionError::NoUrl.into();
-            let urls = peer.urls().in_dial_order();
+            let urls = peer.contact().urls();
             for url in urls {
                 why = match peer.while_at(&url, self.carry(&context, &url)).await {
                     Ok(Err(not_opened)) => not_opened,
                     Ok(Ok(error)) | Err(error) => return error.into(),
                 };
-                peer.urls().failed(&url);
+                peer.contact().skip(&url);
             }
             why
         };
@@ -230,7 +232,11 @@ impl LinkTask {
             let result = read.and_then(|()| duplex.write(cx, |out| link.encode(out, waker)));
             result.err().map_or(Poll::Pending, Poll::Ready)
         });
-        Ok(error.await)
+        let process = Process::of(&response.headers);
+        let moved =
+            |peer: &Peer| peer.contact().is_superseded(process).then_some(ConnectionError::Moved);
+        let (Ok(error) | Err(error)) = peer.unless(moved, error).await;
+        Ok(error)
     }
 }
 

@@ -1,7 +1,6 @@
 //! The [`Transport`]: how the embedder starts and stops it, manages its peers, and sends messages.
 //!
-//! The work happens elsewhere: `peer.rs` chooses the way of a message, `send` writes it, `receive` dials and
-//! reads streams, and `accept` answers requests.
+//! The work happens elsewhere: `peer` chooses the way of a message, `send` writes it, and `connections` has the tasks.
 
 pub(crate) mod burst;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
@@ -10,6 +9,7 @@ pub(crate) mod by_address;
 pub(crate) mod caller;
 pub(crate) mod driver;
 pub(crate) mod explain;
+mod membership;
 #[cfg(feature = "prometheus")]
 pub(crate) mod metrics;
 pub(crate) mod plain_sockets;
@@ -19,27 +19,25 @@ pub(crate) mod switching;
 pub(crate) mod tasks;
 
 use crate::raftpb::RaftMessage;
-use crate::transport::api::tasks::{Phase, TaskState, Tasks};
+use crate::transport::api::tasks::{Phase, Tasks};
 use crate::transport::calls::Handlers;
 use crate::transport::connections::accept::{Listener, accept_connections};
 use crate::transport::connections::context::{Starter, TaskContext};
-use crate::transport::connections::remotes::remove_unused_remotes;
 use crate::transport::connections::snapshot::{Pacer, SnapshotRequest};
 use crate::transport::peer::peers::Peers;
-use crate::transport::protocol::url::UrlPicker;
 use crate::transport::report::stats::PeerStats;
 use crate::transport::send::{Close, Sending};
 use crate::transport::settings::config::SNAPSHOT_RATE_MIN;
 use crate::transport::{
-    BoxSocket, Burst, MessageHandler, PeerUrl, SendError, SentSnapshot, SnapshotBody,
-    TransportConfig, TransportError, TransportMessage,
+    BoxSocket, Burst, MessageHandler, SendError, SentSnapshot, SnapshotBody, TransportConfig,
+    TransportError, TransportMessage,
 };
 use crate::{GroupId, MemberId};
 use std::fmt;
 use std::future::Future;
 use std::net::{SocketAddr, TcpListener};
 use std::pin::Pin;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
@@ -52,7 +50,7 @@ use tokio::time::timeout;
 /// | 1 | [`new`](Self::new) | Needs no runtime. Pass a clone to the raft that will receive the messages. |
 /// | 2 | [`start`](Self::start) | Sets the [`MessageHandler`] and the runtime. |
 /// | 3 | [`serve`](Self::serve), [`share`](Self::share), [`listen`](Self::listen) or [`accept`](Self::accept) | Takes the connections that peers dial. |
-/// | 3 | [`add_peer`](Self::add_peer) | Dials a peer. [`update_peer`](Self::update_peer) and [`remove_peer`](Self::remove_peer) follow the membership. |
+/// | 3 | [`add_peer`](Self::add_peer) | Dials a peer. [`set_peer`](Self::set_peer), [`forget_peer`](Self::forget_peer) and [`remove_peer`](Self::remove_peer) follow the membership. |
 /// | 4 | [`send`](Self::send), [`send_snapshot`](Self::send_snapshot), [`call`](Self::call) | From any thread. The handler gets messages and events meanwhile. |
 /// | 5 | [`stop`](Self::stop) | Writes what is queued, and closes the connections. |
 ///
@@ -216,8 +214,9 @@ impl<M: TransportMessage> Transport<M> {
         let context = TaskContext::new(config, peers, pacer, handler, calls, starter);
         state.phase = Phase::Started { context: Arc::new(context), runtime: runtime.clone() };
         self.peers.all().iter().try_for_each(|peer| state.spawn_peer(peer))?;
-        self.peers.remotes().iter().try_for_each(|remote| state.spawn_pipeline(remote))?;
-        let task = state.spawn(|context| remove_unused_remotes(context.peers.clone()))?;
+        self.peers.receivers().iter().try_for_each(|remote| state.spawn_pipeline(remote))?;
+        let (peers, tasks) = (self.peers.clone(), Arc::downgrade(&self.tasks));
+        let task = state.spawn(|_| membership::forget_expired(peers, tasks))?;
         state.services.push(task);
         Ok(())
     }
@@ -282,25 +281,6 @@ impl<M: TransportMessage> Transport<M> {
     ) -> Result<(), TransportError> {
         self.tasks.check_accepted(&self.config, &socket)?;
         self.tasks.serve(socket, from, false, false)
-    }
-
-    /// Adds a peer: the transport dials it and accepts its streams.
-    ///
-    /// If the transport runs and `urls` is not empty, [`send`](Self::send) accepts messages for a new peer at once.
-    ///
-    /// A member that was removed can be added again. Adding an existing peer changes nothing. Use
-    /// [`update_peer`](Self::update_peer) to change its addresses.
-    ///
-    /// # Errors
-    ///
-    /// Fails if `peer` is this member or 0, if a URL is [refused](crate::transport::Cleartext), or if the transport was stopped.
-    pub fn add_peer(&self, peer: MemberId, urls: &[PeerUrl]) -> Result<(), TransportError> {
-        self.config.check_urls(peer, urls)?;
-        let mut state = self.state_to_add(peer)?;
-        match (self.peers.add(peer, urls, &self.config), &state.phase) {
-            (Some(added), Phase::Started { .. }) => state.spawn_peer(&added),
-            _ => Ok(()),
-        }
     }
 
     /// Sends a `MsgSnap` and then `body`, the database that belongs to it.
@@ -373,145 +353,6 @@ impl<M: TransportMessage> Transport<M> {
         self.pacer.set_rate(bytes_per_second.map(|rate| rate.max(SNAPSHOT_RATE_MIN)));
     }
 
-    /// Adds a remote: a member that is not a peer yet. The transport sends it messages as requests of their own,
-    /// and opens no streams.
-    ///
-    /// Use this while this member joins a cluster, for the members that it has not learned of from its log. A
-    /// remote becomes a peer with [`add_peer`](Self::add_peer), and ends with
-    /// [`remove_peer`](Self::remove_peer). Adding a peer as a remote changes nothing.
-    ///
-    /// The transport also adds the senders of requests that it does not know, so that raft can answer them. It
-    /// removes these again if they are not used for a minute or two.
-    ///
-    /// # Errors
-    ///
-    /// Fails if `remote` is this member or 0, if a URL is [refused](crate::transport::Cleartext), or if the transport was stopped.
-    pub fn add_remote(&self, remote: MemberId, urls: &[PeerUrl]) -> Result<(), TransportError> {
-        self.config.check_urls(remote, urls)?;
-        let mut state = self.state_to_add(remote)?;
-        self.peers.add_remote(remote, urls, &self.config);
-        match (self.peers.receiver(remote), &state.phase) {
-            (Some(receiver), Phase::Started { .. }) => state.spawn_pipeline(&receiver),
-            _ => Ok(()),
-        }
-    }
-
-    /// Makes a peer of a member that the transport knows only from its requests, with the addresses in them.
-    ///
-    /// Use this for a member that raft has accepted as its leader before it knows the cluster. Nothing changes if the
-    /// member is a peer.
-    ///
-    /// # Errors
-    ///
-    /// Fails if there is no such peer or remote, or if the transport was stopped.
-    pub fn adopt_remote(&self, remote: MemberId) -> Result<(), TransportError> {
-        if self.peers.find(remote).is_some() {
-            return Ok(());
-        }
-        let urls = self.peers.receiver(remote).ok_or(TransportError::UnknownPeer)?.urls().all();
-        self.add_peer(remote, &urls)
-    }
-
-    fn state_to_add(&self, id: MemberId) -> Result<MutexGuard<'_, TaskState<M>>, TransportError> {
-        if id == self.config.id || id.0 == 0 {
-            return Err(TransportError::InvalidPeer);
-        }
-        let state = self.tasks.state();
-        match state.phase {
-            Phase::Stopped => Err(TransportError::Stopped),
-            _ => Ok(state),
-        }
-    }
-
-    /// Changes the addresses of a peer. Open streams stay open, as in etcd, where a member moves after the change.
-    ///
-    /// Posted messages and snapshots that have begun still go to the old address. Open calls fail. Everything else goes
-    /// to the new addresses at once.
-    ///
-    /// # Errors
-    ///
-    /// Fails if there is no such peer, or if a URL is [refused](crate::transport::Cleartext).
-    pub fn update_peer(&self, peer: MemberId, urls: &[PeerUrl]) -> Result<(), TransportError> {
-        self.config.check_urls(peer, urls)?;
-        self.peers.find(peer).ok_or(TransportError::UnknownPeer)?.update_urls(urls);
-        Ok(())
-    }
-
-    /// Adds a peer, or moves it if its addresses differ.
-    ///
-    /// Unlike [`update_peer`](Self::update_peer), this also ends the streams with the old address. If a process
-    /// still runs there and [announces](TransportConfig::urls) that address, it gets no new stream while another
-    /// one answers at the new address.
-    ///
-    /// # Errors
-    ///
-    /// As [`add_peer`](Self::add_peer).
-    pub fn set_peer(&self, peer: MemberId, urls: &[PeerUrl]) -> Result<(), TransportError> {
-        self.config.check_urls(peer, urls)?;
-        match self.peers.find(peer) {
-            Some(known) if known.urls().all() == UrlPicker::new(urls).all() => Ok(()),
-            Some(known) => {
-                known.move_to(urls);
-                Ok(())
-            }
-            None => self.add_peer(peer, urls),
-        }
-    }
-
-    /// Ends all streams with `member`, which was removed from the cluster.
-    ///
-    /// When the member dials again, it receives `410 Gone` and so learns that it was removed. `member` need not
-    /// be a peer: after a restart, call this for all members that were removed earlier.
-    pub fn remove_peer(&self, member: MemberId) {
-        // `add_peer` takes the locks in the same order.
-        let mut state = self.tasks.state();
-        let removed = self.peers.remove(member);
-        if let Some(readers) = state.readers.remove(&member) {
-            readers.iter().for_each(AbortHandle::abort);
-        }
-        drop(state);
-        if let Some(removed) = removed {
-            removed.close(Close::AtOnce);
-        }
-    }
-
-    /// Ends all streams with all peers and remotes, and forgets them.
-    ///
-    /// Use this before you add the members of a snapshot. The members do not count as removed from the cluster:
-    /// they get `404 Not Found` until you add them again.
-    pub fn remove_all_peers(&self) {
-        let mut state = self.tasks.state();
-        let removed = self.peers.remove_all();
-        std::mem::take(&mut state.readers).into_values().flatten().for_each(|task| task.abort());
-        drop(state);
-        for peer in removed {
-            peer.close(Close::AtOnce);
-        }
-    }
-
-    /// Drops all messages from and to `peer`, to simulate a broken network in tests.
-    ///
-    /// The peer and this member notice nothing: [`send`](Self::send) succeeds, requests are answered, and
-    /// streams stay open. Only snapshots and [calls](Self::call) fail. Does nothing if there is no such peer or remote.
-    pub fn cut_peer(&self, peer: MemberId) {
-        self.peers.receiver(peer).inspect(|peer| peer.set_cut(true));
-    }
-
-    /// Ends the effect of [`cut_peer`](Self::cut_peer) and [`pause`](Self::pause) for one peer.
-    pub fn mend_peer(&self, peer: MemberId) {
-        self.peers.receiver(peer).inspect(|peer| peer.set_cut(false));
-    }
-
-    /// [Cuts](Self::cut_peer) all present peers and remotes.
-    pub fn pause(&self) {
-        self.peers.receivers().iter().for_each(|peer| peer.set_cut(true));
-    }
-
-    /// [Mends](Self::mend_peer) all peers and remotes.
-    pub fn resume(&self) {
-        self.peers.receivers().iter().for_each(|peer| peer.set_cut(false));
-    }
-
     /// Waits until all messages that were queued before the call are written or lost.
     ///
     /// A message is written once the socket has accepted it. The peer may not have received it yet. A peer
@@ -539,12 +380,12 @@ impl<M: TransportMessage> Transport<M> {
         let mut answering = Vec::new();
         let (mut tasks, phase) = {
             let mut state = self.tasks.state();
-            for (peer, [msgapp, others @ ..]) in std::mem::take(&mut state.readers) {
-                others.iter().for_each(AbortHandle::abort);
-                match self.config.is_duplex {
-                    true => answering.push((peer, msgapp)),
-                    false => msgapp.abort(),
+            for (peer, dialers) in std::mem::take(&mut state.readers) {
+                let mut dialers = dialers.into_iter();
+                if self.config.is_duplex {
+                    answering.extend(dialers.next().map(|msgapp| (peer, msgapp)));
                 }
+                dialers.for_each(|task| task.abort());
             }
             std::mem::take(&mut state.services).iter().for_each(AbortHandle::abort);
             let phase = std::mem::replace(&mut state.phase, Phase::Stopped);

@@ -2,7 +2,6 @@
 
 use crate::MemberId;
 use crate::transport::Transport;
-use std::sync::atomic::Ordering::Relaxed;
 
 impl<M> Transport<M> {
     /// Begins to find out which peers do not run raftwire. Call this before you add peers.
@@ -10,10 +9,12 @@ impl<M> Transport<M> {
     /// Each connection then begins with a request for `/raft/probing`. So no message reaches a server that is not raftwire.
     /// The adapters call this when they get an old network.
     pub fn detect_old_peers(&self) {
-        self.peers.detection.is_on.store(true, Relaxed);
+        self.peers.detection.turn_on();
     }
 
     /// Returns whether to reach `peer` on your old network. It needs [`detect_old_peers`](Self::detect_old_peers).
+    ///
+    /// While any stream with the peer is open, the result is `Some(false)`. Otherwise:
     ///
     /// | the last dial found | result |
     /// |---|---|
@@ -26,7 +27,7 @@ impl<M> Transport<M> {
     /// [remote](Self::add_remote) only to send to it.
     #[must_use]
     pub fn is_old_peer(&self, peer: MemberId) -> Option<bool> {
-        self.peers.receiver(peer)?.verdict.is_old()
+        self.peers.receiver(peer).filter(|_| self.peers.detection.is_on())?.contact().is_old()
     }
 
     /// Waits until a dial has made [`is_old_peer`](Self::is_old_peer) differ from `known`, and returns the new value.

@@ -7,6 +7,7 @@ use crate::transport::connections::accept::serve_connection;
 use crate::transport::connections::context::TaskContext;
 use crate::transport::connections::pipeline::PipelineWriter;
 use crate::transport::connections::probe::Prober;
+use crate::transport::connections::push::push_streams;
 use crate::transport::connections::receive::StreamReader;
 use crate::transport::peer::Peer;
 use crate::transport::send::PipelineLane;
@@ -30,9 +31,9 @@ pub(crate) struct Tasks<M> {
 pub(crate) struct TaskState<M> {
     pub(crate) phase: Phase<M>,
     pub(crate) tasks: JoinSet<()>,
-    /// The tasks that accept connections, and the one that removes unused remotes.
+    /// The tasks that accept connections, and the one that forgets members.
     pub(crate) services: Vec<AbortHandle>,
-    /// The tasks that dial the peers, to receive their streams and to probe them.
+    /// The tasks that dial the peers, to receive their streams and to probe them. The reader of `msgapp` is first.
     pub(crate) readers: BTreeMap<MemberId, [AbortHandle; 3]>,
 }
 
@@ -124,8 +125,16 @@ impl<M: TransportMessage> TaskState<M> {
             self.spawn(|context| StreamReader { context, peer, kind }.run())
         });
         let probed = peer.clone();
-        let prober = self.spawn(|context| Prober::new(context, probed).run())?;
+        let mut has_dialect = false;
+        let prober = self.spawn(|context| {
+            has_dialect = context.identity.dialect.is_some();
+            Prober::new(context, probed).run()
+        })?;
         self.readers.insert(peer.id, [msgapp?, message?, prober]);
+        for kind in StreamKind::ALL.into_iter().filter(|_| has_dialect) {
+            // The task ends with the peer, after it has written what is queued.
+            self.spawn(|context| push_streams(context, peer.clone(), kind))?;
+        }
         self.spawn_pipeline(peer)
     }
 

@@ -11,7 +11,7 @@ use crate::transport::calls::handlers::answer;
 use crate::transport::calls::inbox::{Inbox, NoFrame, Received};
 use crate::transport::calls::outbox::Outbox;
 use crate::transport::calls::room::{Backlog, CALLS_MAX, Room, Unwritten};
-use crate::transport::peer::peers::Membership;
+use crate::transport::peer::contact::Membership;
 use crate::transport::{BoxSocket, ConnectionError};
 use bytes::{Bytes, BytesMut};
 use std::collections::btree_map::{BTreeMap, Entry};

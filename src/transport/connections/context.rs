@@ -8,19 +8,23 @@ use super::snapshot::Pacer;
 use crate::buf::Pool;
 use crate::transport::calls::{Handlers, Room};
 use crate::transport::peer::Peer;
+use crate::transport::peer::contact::{Reporter, Role};
 use crate::transport::peer::peers::Peers;
 use crate::transport::protocol::identity::Identity;
 use crate::transport::report::drops::DropReason;
+use crate::transport::report::event::Loudness;
 use crate::transport::report::stats::StreamCounters;
 use crate::transport::send::SendQueue;
 use crate::transport::{
-    ConnectionError, Dialer, Direction, Event, MessageHandler, StreamKind, TcpDial, TransportConfig,
+    ConnectionError, Dialer, Direction, Event, MessageHandler, PeerUrl, StreamKind, TcpDial,
+    TransportConfig,
 };
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 type Start<T> = Box<dyn Fn(T) + Send + Sync>;
 
@@ -141,34 +145,40 @@ impl<M: 'static> TaskContext<M> {
 
     /// Logs an event and reports it to the handler. A panic there does not end the calling task.
     pub(crate) fn emit(&self, event: &Event<'_>) {
-        self.log(event);
+        self.log(event, Loudness::Warning);
+        self.tell(event);
+    }
+
+    fn tell(&self, event: &Event<'_>) {
         let _ = catch_unwind(AssertUnwindSafe(|| self.handler.event(event)));
     }
 
-    /// Logs an event, without a report to the handler.
-    #[inline]
-    #[cfg_attr(not(feature = "tracing"), expect(unused_variables, reason = "there is no log"))]
-    pub(crate) fn log(&self, event: &Event<'_>) {
-        #[cfg(feature = "tracing")]
-        if !event.is_traffic() {
-            self.log.log(event, self.is_usual(event));
+    /// Emits the event of a failure, unless the same task has already done so in this outage.
+    pub(crate) fn report(
+        &self,
+        peer: &Peer,
+        reporter: Reporter,
+        url: Option<&PeerUrl>,
+        error: &ConnectionError,
+        event: &Event<'_>,
+    ) {
+        let report = peer.contact().report(reporter, url, error, Instant::now());
+        // A failure that was usual at first gets its warning later.
+        if report.is_new || report.loudness == Loudness::Warning {
+            self.log(event, report.loudness);
+        }
+        if report.is_new {
+            self.tell(event);
         }
     }
 
-    /// Whether the event is a failure that needs no warning yet, because the peer may be starting or is on the old network.
-    #[cfg(feature = "tracing")]
-    pub(crate) fn is_usual(&self, event: &Event<'_>) -> bool {
-        let peer = crate::transport::report::log::starting_peer(event)
-            .and_then(|id| self.peers.receiver(id));
-        let failed = crate::transport::report::log::failure(event)
-            .and_then(|(id, _)| self.peers.receiver(id));
-        peer.is_some_and(|peer| peer.may_be_starting())
-            || failed.is_some_and(|peer| peer.verdict.is_old() == Some(true))
-    }
-
-    #[cfg(not(feature = "tracing"))]
-    pub(crate) const fn is_usual(&self, _: &Event<'_>) -> bool {
-        false
+    #[inline]
+    #[cfg_attr(not(feature = "tracing"), expect(unused_variables, reason = "there is no log"))]
+    fn log(&self, event: &Event<'_>, loudness: Loudness) {
+        #[cfg(feature = "tracing")]
+        if !event.is_traffic() {
+            self.log.log(event, loudness);
+        }
     }
 
     /// Reports the messages that were queued and not sent. Returns how many there are.
@@ -198,8 +208,10 @@ pub(crate) struct OpenStream<'a, M: 'static> {
     context: &'a TaskContext<M>,
     peer: &'a Peer,
     kind: StreamKind,
-    direction: Direction,
+    role: Role,
     connection: u64,
+    /// The number of the stream among those of its role and kind.
+    pub(crate) number: u64,
     /// Why the stream ended.
     pub(crate) error: ConnectionError,
 }
@@ -209,22 +221,22 @@ impl<'a, M: 'static> OpenStream<'a, M> {
         context: &'a TaskContext<M>,
         peer: &'a Peer,
         kind: StreamKind,
-        direction: Direction,
+        role: Role,
         connection: u64,
     ) -> Self {
-        peer.status.stream_opened(direction);
+        let number = peer.contact().stream_opened(role, kind, Instant::now());
+        let direction = role.direction();
         context.emit(&Event::Opened { peer: peer.id, kind, direction, connection });
-        Self { context, peer, kind, direction, connection, error: ConnectionError::Stopped }
+        Self { context, peer, kind, role, connection, number, error: ConnectionError::Stopped }
     }
 }
 
 impl<M: 'static> Drop for OpenStream<'_, M> {
     fn drop(&mut self) {
-        let Self { kind, direction, connection, .. } = *self;
-        let (peer, error) = (self.peer.id, &self.error);
-        let silence = self.peer.status.stream_ended(direction, error);
+        let Self { kind, role, connection, .. } = *self;
+        let (peer, direction, error) = (self.peer.id, role.direction(), &self.error);
+        self.peer.contact().stream_ended(role, kind, error, Instant::now());
         self.context.emit(&Event::Ended { peer, kind, direction, connection, error });
-        self.peer.end_streams_after(silence);
         if direction == Direction::Outgoing {
             self.context.report_lost(self.peer, self.peer.queue(kind), self.peer.counters(kind));
         }

@@ -4,12 +4,13 @@ use super::context::TaskContext;
 use crate::MemberId;
 use crate::transport::net::client::HttpClient;
 use crate::transport::peer::Peer;
-use crate::transport::peer::old_peers::Finding;
+use crate::transport::peer::contact::Finding;
 use crate::transport::settings::cleartext::refusal;
 use crate::transport::{
     BoxSocket, Cleartext, ConnectionError, Event, PeerUrl, Purpose, TransportError, Version,
 };
 use std::io;
+use tokio::time::Instant;
 
 impl HttpClient {
     /// Connects to `peer` at `url`.
@@ -40,8 +41,14 @@ impl HttpClient {
     ) -> Result<Self, ConnectionError> {
         // A greeting speaks only for its own connection, so a proxy must open a tunnel.
         let connect = || Self::connect(Purpose::Upgrade, context, peer, url);
-        let record = |finding| context.peers.detection.record(&peer.verdict, finding);
-        let mut client = connect().await.inspect_err(|it| record(Finding::of_connecting(it)))?;
+        let detection = &context.peers.detection;
+        let record = |finding| {
+            if detection.is_on() {
+                peer.contact().judge(finding, Instant::now());
+            }
+        };
+        let not_connected = |it: &_| record(Finding::of_connecting(it, detection.has_own_port()));
+        let mut client = connect().await.inspect_err(not_connected)?;
         let is_reusable = client.introduce(context, peer.id, url).await;
         record(Finding::of_greeting(is_reusable.as_ref().err(), url.is_tls()));
         if is_reusable.inspect_err(|_| client.failed())? { Ok(client) } else { connect().await }
@@ -55,30 +62,36 @@ impl HttpClient {
         url: &PeerUrl,
     ) -> Result<Self, ConnectionError> {
         context.check_dial(peer.id, url)?;
-        let direct = async || match context.dialer.direct(url).await {
-            Ok(socket) => Ok((socket, None)),
+        let direct = async || {
+            let located = context.dialer.locate(url).await;
+            let addresses = context.dialer.names.addresses(url);
+            peer.contact().resolved(url, &addresses, None);
             // The error of a late dial contains `DialTimeout`.
-            Err(error) => Err(error.downcast().unwrap_or_else(ConnectionError::Dial)),
+            let failed = |it: io::Error| it.downcast().unwrap_or_else(ConnectionError::Dial);
+            located.map(|(socket, place)| (socket, None, place)).map_err(failed)
         };
         // Neither a node on an old network nor etcd before 2.2 answers probes.
         let may_ignore_probes = context.peers.detection.is_on()
             || !context.identity.version_min.is_at_least(&Version::new(2, 2, 0));
-        let (socket, way) = match context.config.proxies.as_ref().filter(|it| it.cover(url)) {
+        let (socket, way, place) = match context.config.proxies.as_ref().filter(|it| it.cover(url))
+        {
             Some(proxies) => match Box::pin(proxies.open(&context.dialer, url, purpose)).await {
                 Err(_) if may_ignore_probes => direct().await?,
-                opened => opened.map_err(ConnectionError::Dial)?,
+                opened => opened
+                    .map(|(socket, way)| (socket, way, None))
+                    .map_err(ConnectionError::Dial)?,
             },
             None => direct().await?,
         };
         let via = way.as_ref().and_then(|way| way.via(purpose));
         context.check_dialed(peer.id, url, &socket)?;
         // Anyone may use the proxy, so its address must not count as that of the peer.
-        if via.is_none()
-            && let Some(address) = (*socket).carrier().and_then(|socket| socket.peer_addr().ok())
-        {
-            peer.urls().reached(address.ip());
+        if via.is_none() {
+            let named = place.as_ref().map(|(_, address)| *address);
+            let address = named.or_else(|| (*socket).carrier()?.peer_addr().ok());
+            peer.contact().resolved(url, &[], address.map(|it| it.ip()));
         }
-        Ok(Self { via, way, ..Self::new(socket) })
+        Ok(Self { via, way, place, ..Self::new(socket) })
     }
 }
 

@@ -7,7 +7,7 @@ use super::context::TaskContext;
 use crate::MemberId;
 use crate::http::ResponseHead;
 use crate::transport::net::client::HttpClient;
-use crate::transport::protocol::identity::{CLUSTER_ID, GREETING};
+use crate::transport::protocol::identity::{CLUSTER_ID, GREETING, Process};
 use crate::transport::protocol::request::{check_probe_response, greeting_request};
 #[cfg(feature = "secret")]
 use crate::transport::protocol::secret::{Keyring, Prover, SESSION};
@@ -22,6 +22,16 @@ pub(crate) struct Greeted {
 }
 
 impl Greeted {
+    /// Fails if another member than `expected` has answered.
+    fn by(self, expected: MemberId) -> Result<Self, ConnectionError> {
+        let is_other = self.member.is_some_and(|member| member != expected);
+        if is_other { Err(ConnectionError::MemberMismatch) } else { Ok(self) }
+    }
+
+    pub(crate) fn process(&self) -> Option<Process> {
+        Process::of(&self.head.headers)
+    }
+
     /// Returns whether the connection can take the next request, or the peer's refusal.
     fn admits(&self) -> Result<bool, ConnectionError> {
         match self.head.status {
@@ -34,7 +44,6 @@ impl Greeted {
 
 impl HttpClient {
     /// Greets the member `to`, and proves the secret if there is one. Returns false if the next request needs a new connection.
-    #[cfg_attr(not(feature = "secret"), expect(unused_variables, reason = "only a proof needs it"))]
     pub(crate) async fn introduce<M>(
         &mut self,
         context: &TaskContext<M>,
@@ -45,7 +54,7 @@ impl HttpClient {
         if let Some(keyring) = &context.identity.keyring {
             return self.prove(context, keyring, to, url).await;
         }
-        self.greet(context, url, None).await?.admits()
+        self.greet(context, url, None).await?.by(to)?.admits()
     }
 
     #[cfg(feature = "secret")]
@@ -57,10 +66,8 @@ impl HttpClient {
         url: &PeerUrl,
     ) -> Result<bool, ConnectionError> {
         for prover in Prover::all(keyring, to).map_err(ConnectionError::Io)? {
-            let challenge = self.greet(context, url, Some(&prover.authorization())).await?;
-            if challenge.member.is_some_and(|member| member != to) {
-                return Err(ConnectionError::MemberMismatch);
-            }
+            let authorization = prover.authorization();
+            let challenge = self.greet(context, url, Some(&authorization)).await?.by(to)?;
             let Some(proof) = prover.answer(&challenge.head.headers) else {
                 let is_reusable = challenge.admits()?;
                 return keyring.is_optional.then_some(is_reusable).ok_or(ConnectionError::NoSecret);

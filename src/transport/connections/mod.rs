@@ -10,11 +10,13 @@ pub(crate) mod context;
 pub(crate) mod dial;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub(crate) mod greeting;
+mod outgoing;
 #[cfg(feature = "compression")]
 pub(crate) mod packed_request;
 pub(crate) mod pipeline;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub(crate) mod probe;
+pub(crate) mod push;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub(crate) mod receive;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]

@@ -20,17 +20,23 @@ use super::context::TaskContext;
 #[cfg(feature = "compression")]
 use super::packed_request::pack_request;
 use crate::transport::net::client::HttpClient;
+use crate::transport::net::first::first;
 use crate::transport::net::progress::ProgressTimeout;
 use crate::transport::net::receipts::{Flow, Watch};
 use crate::transport::peer::Peer;
-use crate::transport::peer::failures::Failures;
-use crate::transport::protocol::request::{MESSAGE_LINE, check_post_response, message_head};
+use crate::transport::peer::contact::{Reporter, Role};
+use crate::transport::protocol::identity::Process;
+use crate::transport::protocol::request::{
+    MESSAGE_LINE, check_post_response, message_head, probe_request,
+};
 use crate::transport::send::batch::BatchFormat;
 use crate::transport::send::encoder::{Encoder, RequestEncoder};
 use crate::transport::send::lane::PipelineLane;
 use crate::transport::send::queue::{Next, SendQueue, TakenBatch};
 use crate::transport::send::writer::poll_write;
-use crate::transport::{ConnectionError, Event, PeerUrl, TransportMessage};
+use crate::transport::{
+    ConnectionError, Event, PeerUrl, StreamKind, TransportConfig, TransportMessage,
+};
 use bytes::Buf;
 use std::borrow::Cow;
 use std::future::{Future, poll_fn};
@@ -40,7 +46,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 const FORMAT: BatchFormat = BatchFormat { is_chunked: false, is_vectored: true, is_packed: false };
 
@@ -60,7 +66,8 @@ impl<M: TransportMessage> PipelineWriter<M> {
     /// Returns `None` if the peer has no address, or if the queue is closed.
     pub(crate) fn attach(&self) -> Option<Attached<M>> {
         let (context, peer, lane) = (self.context.clone(), self.peer.clone(), self.lane);
-        let url = peer.urls().current()?;
+        let url = peer.contact().url()?;
+        let wakes = peer.contact().wakes();
         let number = peer.pipeline(lane).attach(FORMAT, encoder(&context, &peer, &url))?;
         Some(Attached {
             context,
@@ -71,6 +78,8 @@ impl<M: TransportMessage> PipelineWriter<M> {
             batch: None,
             client: None,
             was_answered: false,
+            wakes,
+            process: None,
             #[cfg(feature = "compression")]
             packer: None,
         })
@@ -81,38 +90,74 @@ impl<M: TransportMessage> PipelineWriter<M> {
     /// `opened` delivers the lane if the caller has already opened it.
     pub(crate) async fn run(self, opened: oneshot::Receiver<Attached<M>>) {
         let mut opened = opened.await.ok();
-        let queue = self.peer.pipeline(self.lane);
-        let (mut failures, mut pause) = (Failures::default(), Duration::ZERO);
+        let (queue, mut pause) = (self.peer.pipeline(self.lane), Duration::ZERO);
         loop {
-            let updated = self.peer.urls_updated();
             let Some(mut attached) = opened.take().or_else(|| self.attach()) else {
                 if queue.is_closed() {
                     return;
                 }
-                updated.await;
+                let is_ready = |peer: &Peer| queue.is_closed() || peer.contact().url().is_some();
+                self.peer.until(|peer| is_ready(peer).then_some(())).await;
                 continue;
             };
             let number = attached.number;
             {
-                let mut sending = pin!(attached.send_batches(&mut failures));
+                let mut sending = pin!(first(attached.send_batches(), self.overtaken()));
                 // Closing the queue wakes this task, whatever it waits for.
                 poll_fn(|cx| match queue.is_attached(number) {
-                    true => sending.as_mut().poll(cx),
+                    true => sending.as_mut().poll(cx).map(drop),
                     false => Poll::Ready(()),
                 })
                 .await;
             }
-            let (was_answered, config) = (attached.was_answered, &self.context.config);
+            let (wakes, was_answered) = (attached.wakes, attached.was_answered);
             drop(attached);
             // All groups hear of each loss. While the lane is closed, only a group that sends gets an error.
-            if config.has_groups && !queue.is_closed() {
-                let redial = &config.redial;
-                pause = if was_answered {
-                    Duration::ZERO
-                } else {
-                    (pause * 2).max(redial.wait_min).min(redial.wait_max)
-                };
-                let _ = timeout(pause, self.peer.closed()).await;
+            let TransportConfig { has_groups, redial, .. } = *self.context.config;
+            pause = match was_answered || !has_groups {
+                true => Duration::ZERO,
+                false => pause.saturating_mul(2).clamp(redial.wait_min, redial.wait_max),
+            };
+            first(self.peer.pause(pause, wakes), Box::pin(self.await_return())).await;
+        }
+    }
+
+    /// Probes the peer until it answers. A peer that is back must get a heartbeat before its election timeout.
+    async fn await_return(&self) {
+        let (context, peer) = (&*self.context, &*self.peer);
+        let config = &context.config;
+        let probe = async || {
+            let url = peer.contact().url()?;
+            let mut client = HttpClient::dial(context, peer, &url).await.ok()?;
+            client.get(&probe_request(&url), &config.head, config.timeouts.head).await.ok()
+        };
+        loop {
+            sleep(config.redial.wait_min / 2).await;
+            if probe().await.is_some_and(|head| head.status == 200) {
+                return peer.contact().responded(Instant::now());
+            }
+        }
+    }
+
+    /// Resolves if the peer has opened a stream, while requests to it hang. Then the appends are given up too.
+    ///
+    /// The first message on a stream waits for the posted ones. Those may wait for seconds at the peer's last address.
+    async fn overtaken(&self) {
+        let (peer, kind) = (&self.peer, StreamKind::Message);
+        if !matches!(self.lane, PipelineLane::Control) || self.context.identity.dialect.is_none() {
+            return std::future::pending().await;
+        }
+        let opened = |peer: &Peer| peer.contact().opened(Role::Outgoing, kind);
+        let mut seen = opened(peer);
+        loop {
+            seen = peer.until(|peer| Some(opened(peer)).filter(|now| *now != seen)).await;
+            let round_trip = peer.probes.stats().round_trip.unwrap_or_default();
+            let patience = self.context.config.redial.wait_min.saturating_add(round_trip * 2);
+            if let Some(flushed) = peer.pipeline(self.lane).flush()
+                && timeout(patience, flushed).await.is_err()
+                && peer.queue(kind).is_open()
+            {
+                return peer.pipeline(PipelineLane::Append).end_moved();
             }
         }
     }
@@ -132,6 +177,10 @@ pub(crate) struct Attached<M: TransportMessage> {
     client: Option<(HttpClient, Instant)>,
     /// Whether the peer has accepted a message since the lane was opened.
     was_answered: bool,
+    /// The signs of life before the current batch. A later one ends the pause after its failure.
+    wakes: u64,
+    /// The process that was behind the address when the connection was last used.
+    process: Option<Process>,
     /// Created when the first large message is posted to a peer that supports compression.
     #[cfg(feature = "compression")]
     packer: Option<crate::transport::protocol::compression::Packer>,
@@ -152,9 +201,10 @@ impl<M: TransportMessage> Attached<M> {
     ///
     /// If the peer refuses a message, its batch is lost. If the peer cannot be reached, all queued messages are
     /// lost. They would be outdated before the peer is back.
-    async fn send_batches(&mut self, failures: &mut Failures) {
+    async fn send_batches(&mut self) {
+        let reporter = Reporter::Lane(self.lane as u8);
         while self.next_batch().await {
-            let Some(url) = self.peer.urls().current() else {
+            let Some(url) = self.peer.contact().url() else {
                 return;
             };
             if url != self.url {
@@ -162,22 +212,27 @@ impl<M: TransportMessage> Attached<M> {
                 (self.url, self.client) = (url.clone(), None);
             }
             let peer = self.peer.clone();
+            self.wakes = peer.contact().wakes();
+            let process = peer.contact().process();
+            if std::mem::replace(&mut self.process, process).is_some_and(|it| Some(it) != process) {
+                self.client = None;
+            }
             // After a move only this batch is lost. The others go to the new address.
             let sent = peer.until_moved(&url, self.send_batch()).await;
             let (error, is_answered) = match sent.unwrap_or_else(|moved| Ok(Some(moved))) {
                 Ok(None) => {
-                    (*failures, self.was_answered) = (Failures::default(), true);
+                    peer.contact().succeeded(reporter);
+                    self.was_answered = true;
                     continue;
                 }
                 Ok(Some(refusal)) => (refusal, true),
                 Err(error) => (error, false),
             };
-            self.peer.urls().failed(&self.url);
-            if failures.is_new(Some(self.url.clone()), &error) {
-                self.context.emit(&Event::NotPosted { peer: self.peer.id, error: &error });
-            }
+            self.peer.contact().skip(&self.url);
+            let event = Event::NotPosted { peer: peer.id, error: &error };
+            self.context.report(&peer, reporter, Some(&url), &error, &event);
             if !is_answered {
-                self.peer.failed(&error);
+                peer.contact().unreached(&error);
                 return;
             }
             if let Some(batch) = &self.batch {
@@ -216,9 +271,7 @@ impl<M: TransportMessage> Attached<M> {
         };
         // An open compressed stream shows that the peer supports compression. With groups, large messages use that stream instead.
         #[cfg(feature = "compression")]
-        if !self.context.identity.has_groups
-            && self.peer.queue(crate::transport::StreamKind::Message).is_packed()
-        {
+        if !self.context.identity.has_groups && self.peer.queue(StreamKind::Message).is_packed() {
             let head = || message_head(&self.context.identity, self.peer.id, &self.url);
             pack_request(batch.buffer(), &mut self.packer, head)
                 .await
@@ -288,7 +341,7 @@ impl<M: TransportMessage> Attached<M> {
             return Ok(Some(ConnectionError::UnexpectedBytes));
         }
         counters.wrote_messages(1);
-        self.peer.status.responded();
+        self.peer.contact().responded(Instant::now());
         // Further bytes would count as the response to the next request.
         if response.keeps_alive() && client.received.is_empty() {
             self.client = Some((client, Instant::now()));

@@ -1,6 +1,6 @@
 //! The prober: asks a peer for its time, to measure the round trip and the difference between the clocks.
 //!
-//! `peer_status.rs` tells whether the connections to a peer work.
+//! It also checks which process answers, if `peer/contact` has a doubt.
 //!
 //! Source: etcd 3.7.4, `rafthttp/probing_status.go:33-98`.
 //!
@@ -10,7 +10,9 @@
 
 use super::context::TaskContext;
 use crate::transport::net::client::HttpClient;
+use crate::transport::net::first::{First, first};
 use crate::transport::peer::Peer;
+use crate::transport::peer::contact::Reporter;
 use crate::transport::protocol::request::{check_probe_response, probe_request};
 use crate::transport::report::measurements::Measurement;
 use crate::transport::{ConnectionError, Event, PeerUrl, TransportMessage};
@@ -18,7 +20,7 @@ use jiff::{SignedDuration, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
-use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 /// A larger difference between two clocks is reported, as in etcd.
 const CLOCKS_DIFFER_MAX: Duration = Duration::from_secs(1);
@@ -40,12 +42,21 @@ impl<M: TransportMessage> Prober<M> {
     /// Probes the peer until the task is aborted.
     pub(crate) async fn run(mut self) {
         let timeouts = self.context.config.timeouts;
-        while !timeouts.probe.is_zero() {
-            self.wait_until(Instant::now() + timeouts.probe).await;
-            let Some(url) = self.peer.urls().current() else {
+        let mut next = Instant::now() + timeouts.probe;
+        loop {
+            let peer = self.peer.clone();
+            let doubted = peer.until(|peer| peer.contact().take_doubt().then_some(()));
+            if let First::Left(()) = first(doubted, self.wait_until(next)).await {
+                self.check_occupant().await;
+                continue;
+            }
+            next = Instant::now() + timeouts.probe;
+            let Some(url) = peer.contact().url() else {
                 continue;
             };
-            let peer = self.peer.clone();
+            // A lookup may have ended after the dial that has started it.
+            let addresses = self.context.dialer.names.addresses(&url);
+            peer.contact().resolved(&url, &addresses, None);
             let probe = peer.while_at(&url, timeout(timeouts.head, self.probe(&url)));
             let Ok(probe) = probe.await else {
                 continue;
@@ -54,11 +65,34 @@ impl<M: TransportMessage> Prober<M> {
                 Ok(measurement) => self.succeeded(measurement),
                 Err(error) => self.failed(&url, &error),
             }
+            next = Instant::now() + timeouts.probe;
+        }
+    }
+
+    /// Finds out on a new connection which process answers at the peer's address.
+    async fn check_occupant(&mut self) {
+        let (context, peer) = (&*self.context, &self.peer);
+        let Some(url) = peer.contact().url() else { return };
+        let before = peer.contact().process();
+        let greeted = peer.while_at(&url, async {
+            let mut client = HttpClient::dial(context, peer, &url).await.ok()?;
+            client.greet(context, &url, None).await.ok().filter(|it| it.member == Some(peer.id))
+        });
+        match greeted.await.ok().flatten().map(|it| it.process()) {
+            Some(process) if process != before => {
+                peer.contact().found(&url, process);
+                self.connection = None;
+            }
+            // A rival may ask again at any rate.
+            _ => sleep(context.config.redial.wait_max / 2).await,
         }
     }
 
     /// Waits, and notices if the peer closes the connection. Nothing else can arrive on it.
     async fn wait_until(&mut self, next: Instant) {
+        if self.context.config.timeouts.probe.is_zero() {
+            return std::future::pending().await;
+        }
         if let Some((_, client)) = &mut self.connection
             && timeout_at(next, client.socket.read_u8()).await.is_ok()
         {
@@ -107,6 +141,7 @@ impl<M: TransportMessage> Prober<M> {
         // The peer may have read its clock at any time of the round trip.
         let uncertainty = measurement.round_trip / 2;
         if peer.probes.add(Ok(measurement)).is_failing {
+            peer.contact().succeeded(Reporter::Probe);
             context.emit(&Event::Healthy { peer: peer.id });
         }
         let differs = clock_ahead.unsigned_abs() > CLOCKS_DIFFER_MAX + uncertainty;
@@ -121,10 +156,11 @@ impl<M: TransportMessage> Prober<M> {
 
     fn failed(&self, url: &PeerUrl, error: &ConnectionError) {
         let (context, peer) = (&self.context, &self.peer);
-        peer.failed(error);
-        peer.urls().failed(url);
+        peer.contact().unreached(error);
+        peer.contact().skip(url);
         if !peer.probes.add(Err(error)).is_failing {
-            context.emit(&Event::Unhealthy { peer: peer.id, error });
+            let event = Event::Unhealthy { peer: peer.id, error };
+            context.report(peer, Reporter::Probe, Some(url), error, &event);
         }
     }
 }

@@ -12,40 +12,63 @@ use super::context::TaskContext;
 use crate::MemberId;
 use crate::http::Headers;
 use crate::transport::PeerUrl;
-use crate::transport::peer::peers::Peers;
-use crate::transport::protocol::identity::{PEER_URLS, SERVER_FROM};
-use std::sync::Arc;
-use std::time::Duration;
-use tokio::time::sleep;
-
-/// A learned remote is removed once it has accepted no message for this long.
-const UNUSED: Duration = Duration::from_secs(60);
+use crate::transport::peer::contact::{Claim, Membership};
+use crate::transport::protocol::identity::{PEER_URLS, Process, SERVER_FROM};
+use std::net::SocketAddr;
+use tokio::time::Instant;
 
 /// How many addresses a request may announce. A member has one for each network, and each may cost a dial.
 const URLS_MAX: usize = 16;
 
-/// Removes the learned remotes that are not used.
-pub(crate) async fn remove_unused_remotes(peers: Arc<Peers>) {
-    loop {
-        sleep(UNUSED).await;
-        peers.remove_unused_remotes();
-    }
-}
-
 impl<M: 'static> TaskContext<M> {
     /// Adds the sender of a valid request as a remote, unless this member knows it.
-    pub(crate) fn learn_sender(&self, from: MemberId, headers: &Headers) {
+    fn learn_sender(&self, from: MemberId, headers: &Headers) {
         if from.0 == 0 || from == self.config.id || self.peers.receiver(from).is_some() {
             return;
         }
-        if let Some(urls) =
-            announced_urls(headers).filter(|_| self.identity.has_dialect_of(headers))
-        {
+        // In raftwire's dialects, a member without an address gets its answers on the streams that it dials.
+        let urls = announced_urls(headers).or_else(|| self.identity.dialect.map(|_| Vec::new()));
+        if let Some(urls) = urls.filter(|_| self.identity.has_dialect_of(headers)) {
             self.peers.learn_remote(from, &urls, &self.config);
             // The handler may answer the request before any other task runs.
             self.peers.receiver(from).into_iter().for_each(&self.starter.writers);
         }
     }
+
+    /// Records a valid request that opens no stream. Returns false if its sender has lost its address to another process.
+    pub(crate) fn hear(&self, from: MemberId, headers: &Headers) -> bool {
+        self.learn_sender(from, headers);
+        let Some(peer) = self.peers.receiver(from) else { return true };
+        let (mut contact, process) = (peer.contact(), Process::of(headers));
+        contact.asked(process, Instant::now());
+        !contact.is_superseded(process)
+    }
+
+    /// Decides whether the member `from` may open a stream.
+    pub(crate) fn admit(
+        &self,
+        from: MemberId,
+        headers: &Headers,
+        claim: &Claim,
+        is_trusted: bool,
+    ) -> Membership {
+        let membership = self.peers.membership(from);
+        if membership == Membership::Unknown {
+            self.learn_sender(from, headers);
+        }
+        // etcd refuses a member that it does not know. A node of raftwire may have no other way to get an answer.
+        let may_stream = membership == Membership::Peer || self.identity.dialect.is_some();
+        let peer = self.peers.receiver(from).filter(|_| may_stream);
+        // A remote may have told its address itself, so that address gives it no claim to its id.
+        let is_trusted = is_trusted || membership != Membership::Peer;
+        peer.map_or(membership, |peer| peer.contact().admit(claim, is_trusted))
+    }
+}
+
+/// Returns what a request from this address tells about its sender.
+pub(crate) fn claim(from: Option<SocketAddr>, headers: &Headers) -> Claim {
+    let urls = announced_urls(headers).unwrap_or_default();
+    Claim { from: from.map(|from| from.ip()), process: Process::of(headers), urls }
 }
 
 /// Returns the id in the header of a request.

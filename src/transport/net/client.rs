@@ -3,6 +3,7 @@
 //! `request.rs` builds the requests and interprets the responses. `proxy` chooses the way to the peer.
 
 use super::first::{First, first};
+use super::names::Name;
 use super::proxy::Way;
 use super::socket::write_all;
 use crate::http::{Body, HeadLimits, ResponseHead, Step};
@@ -11,6 +12,8 @@ use crate::transport::protocol::snapshot_part::SNAPSHOT;
 use crate::transport::{BoxSocket, ConnectionError, Via};
 use bytes::{Buf, BytesMut};
 use std::borrow::Cow;
+use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
@@ -21,8 +24,8 @@ const INTERIM_MAX: u32 = 5;
 /// How much of an error response's text is read. etcd's errors have one line, but a proxy may send a whole page.
 const ERROR_TEXT_BYTES_MAX: usize = 1 << 10;
 
-/// The first byte that a TLS server sends to a client without TLS.
-const TLS_ALERT: u8 = 21;
+/// How a TLS server begins its answer to a client without TLS: an alert, a version, and the length 2.
+const TLS_ALERT: [RangeInclusive<u8>; 5] = [21..=21, 3..=3, 0..=4, 0..=0, 2..=2];
 
 /// A dialed connection.
 pub(crate) struct HttpClient {
@@ -33,6 +36,8 @@ pub(crate) struct HttpClient {
     pub(crate) via: Option<Via>,
     /// The way of the connection, if its address has a proxy.
     pub(crate) way: Option<Way>,
+    /// The host name, and the address of it that was dialed.
+    pub(crate) place: Option<(Name, SocketAddr)>,
     /// The header line that each request needs after the proof of a secret.
     pub(crate) session: Option<String>,
 }
@@ -44,6 +49,7 @@ impl HttpClient {
             received: BytesMut::with_capacity(1 << 10),
             via: None,
             way: None,
+            place: None,
             session: None,
         }
     }
@@ -61,6 +67,11 @@ impl HttpClient {
     /// Reports that the peer has not answered on this connection. See [`Way::failed`].
     pub(crate) fn failed(&self) {
         self.way.iter().for_each(Way::failed);
+        self.shun_address();
+    }
+
+    fn shun_address(&self) {
+        self.place.iter().for_each(|(name, address)| name.failed(*address));
     }
 
     /// Returns the head of a request as this connection needs it.
@@ -104,11 +115,15 @@ impl HttpClient {
         &self,
         limits: &HeadLimits,
     ) -> Result<Option<(ResponseHead, usize)>, ConnectionError> {
-        let parsed = ResponseHead::parse(&self.received, limits);
-        let parsed = parsed.map_err(|error| match self.received.first() {
-            Some(&TLS_ALERT) => ConnectionError::NeedsTls,
-            _ => ConnectionError::Head(error),
-        })?;
+        if self.received.iter().zip(TLS_ALERT).all(|(byte, range)| range.contains(byte)) {
+            let is_whole = self.received.len() >= TLS_ALERT.len();
+            return if is_whole { Err(ConnectionError::NeedsTls) } else { Ok(None) };
+        }
+        let parsed = ResponseHead::parse(&self.received, limits)?;
+        // The name may have an address of another member or cluster.
+        if parsed.as_ref().is_some_and(|(head, _)| head.status >= 400 && head.status != 401) {
+            self.shun_address();
+        }
         // Each refusal by a peer has one of these headers. etcd sends neither for an unknown path.
         if let Some((head, _)) = &parsed
             && head.status >= 300

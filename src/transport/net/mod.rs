@@ -6,6 +6,7 @@ pub(crate) mod body;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub(crate) mod client;
 pub(crate) mod first;
+pub(crate) mod names;
 pub(crate) mod progress;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub(crate) mod proxy;

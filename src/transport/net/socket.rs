@@ -2,7 +2,8 @@
 //!
 //! Listeners are in `accept/listener.rs`, proxies in `proxy`, and the handshake in `crate::tls`.
 
-use crate::transport::PeerUrl;
+use super::names::Names;
+use crate::transport::{ConnectionError, PeerUrl};
 #[cfg(any(target_os = "linux", target_os = "android"))]
 use nix::{libc, setsockopt_impl, sockopt_impl, sys::socket::SetSockOpt};
 use socket2::{SockRef, TcpKeepalive};
@@ -10,6 +11,7 @@ use std::any::Any;
 use std::fmt;
 use std::future::Future;
 use std::io;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
@@ -158,11 +160,30 @@ pub type BoxSocket = Box<dyn Socket>;
 /// A connection attempt.
 pub type DialFuture = Pin<Box<dyn Future<Output = io::Result<BoxSocket>> + Send>>;
 
+/// A lookup of a host name.
+pub type ResolveFuture = Pin<Box<dyn Future<Output = io::Result<Vec<SocketAddr>>> + Send>>;
+
 /// Connects to peers.
 pub trait Dial: Send + Sync + 'static {
     /// Connects to `url`. The transport drops the future after
     /// [`Timeouts::connect`](crate::transport::Timeouts::connect).
     fn dial(&self, url: &PeerUrl) -> DialFuture;
+
+    /// Looks up the host name of `url`. With `None`, the default, the transport calls [`dial`](Self::dial).
+    ///
+    /// Otherwise it calls [`dial_at`](Self::dial_at). It then waits for a slow lookup, tries the last known addresses
+    /// meanwhile, and passes over an address at which another server answers. It polls one lookup of a name at a time, and
+    /// drops the others.
+    fn resolve(&self, url: &PeerUrl) -> Option<ResolveFuture> {
+        let _ = url;
+        None
+    }
+
+    /// Connects to `url` at an address that [`resolve`](Self::resolve) has returned, with the same time limit as `dial`.
+    fn dial_at(&self, url: &PeerUrl, address: SocketAddr) -> DialFuture {
+        let _ = address;
+        self.dial(url)
+    }
 }
 
 /// TCP socket options.
@@ -236,6 +257,8 @@ impl SocketOptions {
 pub struct TcpDial {
     options: SocketOptions,
     timeout: Duration,
+    /// Only [`Dial::dial`] uses these. The transport has its own.
+    names: Names,
     #[cfg(feature = "tls-no-provider")]
     tls: Option<crate::tls::Tls>,
 }
@@ -243,12 +266,13 @@ pub struct TcpDial {
 impl TcpDial {
     /// Creates a dialer whose sockets have these options.
     ///
-    /// If a host name has several addresses, each gets an equal part of `timeout`.
+    /// Each address of a host name gets `timeout`. The lookup does not count.
     #[must_use]
     pub fn new(options: SocketOptions, timeout: Duration) -> Self {
         Self {
             options,
             timeout,
+            names: Names::default(),
             #[cfg(feature = "tls-no-provider")]
             tls: None,
         }
@@ -261,44 +285,71 @@ impl TcpDial {
         Self { tls, ..self }
     }
 
-    async fn connect(self, url: &PeerUrl) -> io::Result<BoxSocket> {
-        #[cfg(unix)]
-        if url.is_unix() {
+    /// Connects to `address`, or without one to the Unix socket of `url`.
+    async fn connect(&self, url: &PeerUrl, address: Option<SocketAddr>) -> io::Result<BoxSocket> {
+        let Some(address) = address else {
+            #[cfg(unix)]
             return Ok(Box::new(tokio::net::UnixStream::connect(url.authority()).await?));
+            #[cfg(not(unix))]
+            return Err(io::Error::new(io::ErrorKind::Unsupported, format!("cannot dial {url}")));
+        };
+        let socket = tokio::time::timeout(self.timeout, TcpStream::connect(address)).await;
+        let socket = socket.map_err(|_| late(self.timeout))??;
+        self.options.apply(&socket)?;
+        Ok(Box::new(socket))
+    }
+
+    /// Connects, and adds TLS if `url` asks for it.
+    async fn open(self, url: PeerUrl, address: Option<SocketAddr>) -> io::Result<BoxSocket> {
+        if !url.is_tls() {
+            return self.connect(&url, address).await;
         }
-        let addresses: Vec<_> = lookup_host((url.host(), url.port())).await?.collect();
-        let part = self.timeout / u32::try_from(addresses.len().max(1)).unwrap_or(u32::MAX);
-        let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
-        for address in addresses {
-            match tokio::time::timeout(part, TcpStream::connect(address)).await {
-                Ok(Ok(socket)) => {
-                    self.options.apply(&socket)?;
-                    return Ok(Box::new(socket));
-                }
-                Ok(Err(error)) => last = error,
-                Err(_) => last = io::ErrorKind::TimedOut.into(),
-            }
+        #[cfg(feature = "tls-no-provider")]
+        if let Some(tls) = &self.tls {
+            let socket = below_tls(self.connect(&url, address).await?);
+            return Ok(Box::new(tls.connect_to_peer(socket, url.host()).await?));
         }
-        Err(last)
+        let text = format!("a URL with https needs {TLS_SETTING}");
+        Err(io::Error::new(io::ErrorKind::Unsupported, text))
     }
 }
 
 impl Dial for TcpDial {
     fn dial(&self, url: &PeerUrl) -> DialFuture {
         let (url, dialer) = (url.clone(), self.clone());
+        let Some(lookup) = self.resolve(&url) else {
+            let ip = url.host().parse::<IpAddr>().ok().filter(|_| !url.is_unix());
+            let address = ip.map(|ip| SocketAddr::new(ip, url.port()));
+            return Box::pin(dialer.open(url, address));
+        };
         Box::pin(async move {
-            if !url.is_tls() {
-                return dialer.connect(&url).await;
-            }
-            #[cfg(feature = "tls-no-provider")]
-            if let Some(tls) = dialer.tls.clone() {
-                let socket = below_tls(dialer.connect(&url).await?);
-                return Ok(Box::new(tls.connect_to_peer(socket, url.host()).await?) as BoxSocket);
-            }
-            let text = format!("a URL with https needs {TLS_SETTING}");
-            Err(io::Error::new(io::ErrorKind::Unsupported, text))
+            let name = dialer.names.of(&url);
+            Ok(name.connect(lookup, |address| dialer.dial_at(&url, address)).await?.0)
         })
     }
+
+    fn resolve(&self, url: &PeerUrl) -> Option<ResolveFuture> {
+        let (hosts, port) = (url.hosts_to_look_up(), url.port());
+        if hosts.is_empty() {
+            return None;
+        }
+        Some(Box::pin(async move {
+            let (mut addresses, mut failure) = (Vec::new(), Ok(()));
+            for host in hosts {
+                failure = lookup_host((host, port)).await.map(|found| addresses.extend(found));
+            }
+            if addresses.is_empty() { failure.map(|()| addresses) } else { Ok(addresses) }
+        }))
+    }
+
+    fn dial_at(&self, url: &PeerUrl, address: SocketAddr) -> DialFuture {
+        Box::pin(self.clone().open(url.clone(), Some(address)))
+    }
+}
+
+/// Returns the error of a dial that has taken too long. It contains [`ConnectionError::DialTimeout`].
+pub(crate) fn late(within: Duration) -> io::Error {
+    io::Error::new(io::ErrorKind::TimedOut, ConnectionError::DialTimeout(within))
 }
 
 impl fmt::Debug for dyn Dial {

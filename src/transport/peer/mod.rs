@@ -1,22 +1,22 @@
 //! Another member of the cluster, and the choice of a way for each message to it.
 //!
+//! `contact` has all that this member believes about it, and `watch.rs` lets tasks wait for a change of that.
 //! `peers.rs` has the set of all peers. The queues and their writers are in `send`.
 
-pub(crate) mod failures;
-pub(crate) mod old_peers;
-pub(crate) mod peer_status;
+pub(crate) mod contact;
+pub(crate) mod detection;
 pub(crate) mod peers;
 mod repeats;
 pub(crate) mod snapshot_places;
+pub(crate) mod watch;
 
 use crate::raftpb::RaftMessage;
 use crate::transport::calls::PeerCalls;
 use crate::transport::net::receipts::Receipts;
-use crate::transport::peer::old_peers::Verdict;
-use crate::transport::peer::peer_status::PeerStatus;
+use crate::transport::peer::contact::Contact;
+use crate::transport::peer::detection::Detection;
 use crate::transport::peer::repeats::Repeats;
 use crate::transport::peer::snapshot_places::SnapshotPlaces;
-use crate::transport::protocol::url::UrlPicker;
 use crate::transport::report::drops::Drops;
 use crate::transport::report::measurements::Measurements;
 use crate::transport::report::message_class::payload_bytes;
@@ -24,45 +24,24 @@ use crate::transport::report::snapshot_counters::SnapshotCounters;
 use crate::transport::report::stats::{PeerStats, StreamCounters};
 use crate::transport::send::deferral::PAUSE_AFTER_REQUEST;
 use crate::transport::send::{Close, PipelineLane, SendQueue, Sending};
-use crate::transport::{
-    ConnectionError, MessageClass, PeerUrl, QueueLevel, SendError, StreamKind, TransportConfig,
-};
+use crate::transport::{MessageClass, PeerUrl, QueueLevel, SendError, StreamKind, TransportConfig};
 use crate::{GroupId, MemberId};
-use std::future::{Future, poll_fn};
-use std::net::IpAddr;
 use std::ops::Add;
-use std::pin::pin;
 #[cfg(feature = "etcd-2")]
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::Poll;
-use std::time::Duration;
-use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
-
-/// For how long a new peer may be starting. Members seldom start at the same moment.
-#[cfg(feature = "tracing")]
-const START_TIME_MAX: Duration = Duration::from_secs(10);
-
-/// How many former addresses of a peer are remembered.
-const FORMER_URLS_MAX: usize = 16;
 
 /// Another member of the cluster: its addresses and the streams to and from it.
 #[derive(Debug)]
 pub(crate) struct Peer {
     pub(crate) id: MemberId,
-    #[cfg(feature = "tracing")]
-    added: Instant,
-    urls: Mutex<UrlPicker>,
-    /// The addresses from which the peer has moved, newest first.
-    former_urls: Mutex<Vec<PeerUrl>>,
-    /// Whether the last response that opened a stream named the peer's addresses.
-    announces_urls: AtomicBool,
-    urls_updated: Notify,
-    /// Notified when the addresses change, and when the peer is cut or closed.
+    contact: Mutex<Contact>,
+    /// Notified when the contact changes, and when the peer is cut or closed.
     changed: Notify,
+    detection: Arc<Detection>,
     /// See [`TransportConfig::large_bytes`].
     large_bytes: usize,
     has_groups: bool,
@@ -74,8 +53,6 @@ pub(crate) struct Peer {
     /// The answers to appends, while the connection of the peer's appends is duplex.
     pub(crate) answers: SendQueue,
     answers_route: Route,
-    /// The addresses that have opened these streams last.
-    readers: Mutex<[Option<IpAddr>; 2]>,
     /// In the order of [`PipelineLane::ALL`], as are the routes.
     pipeline: [SendQueue; 3],
     routes: [Route; 3],
@@ -91,8 +68,6 @@ pub(crate) struct Peer {
     /// When the last proposal, read or call has come from the peer.
     last_request: Mutex<Option<Instant>>,
     pub(crate) drops: Drops,
-    pub(crate) status: PeerStatus,
-    pub(crate) verdict: Verdict,
     pub(crate) probes: Measurements,
     pub(crate) snapshots_sent: Arc<SnapshotCounters>,
     pub(crate) snapshots_received: Arc<SnapshotCounters>,
@@ -134,7 +109,12 @@ impl Route {
 }
 
 impl Peer {
-    pub(crate) fn new(id: MemberId, urls: &[PeerUrl], config: &TransportConfig) -> Self {
+    pub(crate) fn new(
+        id: MemberId,
+        urls: &[PeerUrl],
+        config: &TransportConfig,
+        detection: Arc<Detection>,
+    ) -> Self {
         let stream = |kind| {
             let has_bulk_lane = kind == StreamKind::Message;
             (
@@ -144,12 +124,8 @@ impl Peer {
         };
         Self {
             id,
-            #[cfg(feature = "tracing")]
-            added: Instant::now(),
-            urls: Mutex::new(UrlPicker::new(urls)),
-            former_urls: Mutex::default(),
-            announces_urls: AtomicBool::new(false),
-            urls_updated: Notify::new(),
+            contact: Mutex::new(Contact::new([config.id, id], urls, config.redial, Instant::now())),
+            detection,
             changed: Notify::new(),
             // Only the streams give each group its share.
             large_bytes: if config.has_groups { usize::MAX } else { config.large_bytes },
@@ -162,7 +138,6 @@ impl Peer {
                 last: Mutex::new(Way::Answers),
                 is_changed: AtomicBool::new(false),
             },
-            readers: Mutex::default(),
             pipeline: PipelineLane::ALL.map(|_| SendQueue::new(false, config.queue)),
             routes: PipelineLane::ALL.map(Route::new),
             pipeline_counters: StreamCounters::default(),
@@ -176,20 +151,12 @@ impl Peer {
             defers_appends: config.defers_appends,
             last_request: Mutex::default(),
             drops: Drops::default(),
-            status: PeerStatus::default(),
-            verdict: Verdict::default(),
             probes: Measurements::default(),
             snapshots_sent: Arc::default(),
             snapshots_received: Arc::default(),
             has_writers: AtomicBool::new(false),
             is_cut: AtomicBool::new(false),
         }
-    }
-
-    /// Whether the peer was added so recently that it may not run yet.
-    #[cfg(feature = "tracing")]
-    pub(crate) fn may_be_starting(&self) -> bool {
-        self.added.elapsed() < START_TIME_MAX
     }
 
     /// Queues a message on its stream, or on the pipeline while the stream is closed.
@@ -374,152 +341,11 @@ impl Peer {
         }
     }
 
-    pub(crate) fn urls(&self) -> MutexGuard<'_, UrlPicker> {
-        self.urls.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn readers(&self) -> MutexGuard<'_, [Option<IpAddr>; 2]> {
-        self.readers.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Records the address that opens a stream.
-    pub(crate) fn set_reader(&self, kind: StreamKind, address: Option<IpAddr>) {
-        self.readers()[kind as usize] = address;
-    }
-
-    /// Whether the peer reads a stream from this member at one of its own addresses.
-    pub(crate) fn is_connected(&self) -> bool {
-        self.has_reader(|reader| self.urls().has_address(reader))
-    }
-
-    /// Whether a stream from this member is read at an address that matches.
-    pub(crate) fn has_reader(&self, matches: impl Fn(IpAddr) -> bool) -> bool {
-        let readers = *self.readers();
-        StreamKind::ALL
-            .into_iter()
-            .zip(readers)
-            .any(|(kind, reader)| reader.is_some_and(&matches) && self.queue(kind).is_open())
-    }
-
-    pub(crate) fn update_urls(&self, urls: &[PeerUrl]) {
-        *self.urls() = UrlPicker::new(urls);
-        self.urls_updated.notify_waiters();
-        self.changed.notify_waiters();
-    }
-
-    /// Changes the addresses, and ends the streams with the old ones.
-    pub(crate) fn move_to(&self, urls: &[PeerUrl]) {
-        let old = self.urls().all();
-        // A peer without an address has not moved. It can still dial.
-        if urls.is_empty() || old.is_empty() {
-            return self.update_urls(urls);
-        }
-        let has_left_all = !old.iter().any(|url| urls.contains(url));
-        self.add_former_urls(old);
-        self.update_urls(urls);
-        if has_left_all {
-            self.streams.iter().for_each(|(queue, _)| queue.end_moved());
-        }
-    }
-
-    fn former_urls(&self) -> MutexGuard<'_, Vec<PeerUrl>> {
-        self.former_urls.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(crate) fn add_former_urls(&self, urls: Vec<PeerUrl>) {
-        let mut former = self.former_urls();
-        former.splice(..0, urls);
-        former.truncate(FORMER_URLS_MAX);
-    }
-
-    /// Whether a process with these addresses is one from which the peer has moved.
-    pub(crate) fn has_left(&self, urls: &[PeerUrl]) -> bool {
-        let is_former = urls.iter().any(|url| self.former_urls().contains(url));
-        is_former && !urls.iter().any(|url| self.urls().contains(url))
-    }
-
-    /// Whether another process has taken the place of the one that announces these addresses.
-    ///
-    /// That is certain only while the other one answers. The peer may have moved back, unknown to this member.
-    pub(crate) fn has_replaced(&self, urls: &[PeerUrl]) -> bool {
-        let answers = self.streams.iter().any(|(_, counters)| counters.is_incoming_open());
-        answers && self.announces_urls.load(Ordering::Relaxed) && self.has_left(urls)
-    }
-
-    /// Records what the process at a current address announces. Behind a proxy, that may be a former address.
-    pub(crate) fn announced(&self, urls: &[PeerUrl]) {
-        self.former_urls().retain(|former| !urls.contains(former));
-        self.announces_urls.store(!urls.is_empty(), Ordering::Relaxed);
-    }
-
-    /// Runs `work` on a connection to `url`. Stops early if that is no longer an address of the peer.
-    pub(crate) fn while_at<T>(
-        &self,
-        url: &PeerUrl,
-        work: impl Future<Output = T>,
-    ) -> impl Future<Output = Result<T, ConnectionError>> {
-        self.unless(|peer| (!peer.urls().contains(url)).then_some(ConnectionError::Moved), work)
-    }
-
-    /// Runs `work` on a connection to `url`. Stops early only if the peer [moves](Self::move_to) away from there.
-    pub(crate) fn until_moved<T>(
-        &self,
-        url: &PeerUrl,
-        work: impl Future<Output = T>,
-    ) -> impl Future<Output = Result<T, ConnectionError>> {
-        let urls = std::slice::from_ref(url);
-        self.unless(|peer| peer.has_left(urls).then_some(ConnectionError::Moved), work)
-    }
-
-    /// Runs `work` until `check` returns an error. It checks first, and then whenever the peer has changed.
-    pub(crate) async fn unless<T>(
-        &self,
-        check: impl Fn(&Self) -> Option<ConnectionError>,
-        work: impl Future<Output = T>,
-    ) -> Result<T, ConnectionError> {
-        let mut failed = pin!(async {
-            loop {
-                let changed = self.changed.notified();
-                match check(self) {
-                    Some(error) => return error,
-                    None => changed.await,
-                }
-            }
-        });
-        let mut work = pin!(work);
-        poll_fn(|cx| match failed.as_mut().poll(cx) {
-            Poll::Ready(error) => Poll::Ready(Err(error)),
-            Poll::Pending => work.as_mut().poll(cx).map(Ok),
-        })
-        .await
-    }
-
-    /// Returns a future that resolves at the next [`update_urls`](Self::update_urls) or
-    /// [`close`](Self::close).
-    pub(crate) fn urls_updated(&self) -> Notified<'_> {
-        self.urls_updated.notified()
-    }
-
-    /// Records that this member could not reach the peer.
-    pub(crate) fn failed(&self, error: &ConnectionError) {
-        self.end_streams_after(self.status.failed(error));
-    }
-
-    /// Ends the streams to the peer if it has fallen silent.
-    ///
-    /// The socket of an idle stream accepts heartbeats for long after the peer is gone.
-    pub(crate) fn end_streams_after(&self, silence: Option<Duration>) {
-        if let Some(silence) = silence {
-            self.streams.iter().for_each(|(queue, _)| queue.end_silent(silence));
-        }
-    }
-
     /// Closes the streams to the peer for good.
     pub(crate) fn close(&self, close: Close) {
         for queue in self.queues() {
             queue.close(close);
         }
-        self.urls_updated.notify_waiters();
         self.changed.notify_waiters();
     }
 
@@ -527,20 +353,10 @@ impl Peer {
         self.queue(StreamKind::Message).is_closed()
     }
 
-    /// Returns how many posted messages and calls the peer has accepted.
+    /// Returns how many messages and calls the peer has accepted.
     pub(crate) fn accepted(&self) -> u64 {
-        self.pipeline_counters.messages() + self.calls.answered.load(Ordering::Relaxed)
-    }
-
-    /// Resolves once the peer is closed.
-    pub(crate) async fn closed(&self) {
-        loop {
-            let updated = self.urls_updated();
-            if self.is_closed() {
-                return;
-            }
-            updated.await;
-        }
+        let streams: u64 = self.streams.iter().map(|(_, counters)| counters.messages()).sum();
+        streams + self.pipeline_counters.messages() + self.calls.answered.load(Ordering::Relaxed)
     }
 
     /// Returns receivers that resolve once all messages queued now are written or lost.
@@ -579,11 +395,12 @@ impl Peer {
             };
             self.counters(kind).stats(kind, level, queue.is_open())
         };
+        let (active_since, disconnections) = self.contact().activity();
         PeerStats {
             id: self.id,
             streams: StreamKind::ALL.map(stats),
-            active_since: self.status.active_since().map(Instant::into_std),
-            disconnections: self.status.disconnections(),
+            active_since: active_since.map(Instant::into_std),
+            disconnections,
             probes: self.probes.stats(),
             pipeline: self.pipeline_counters.pipeline_stats(self.pipeline_level()),
             snapshots_sent: self.snapshots_sent.stats(),

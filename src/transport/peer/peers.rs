@@ -1,9 +1,10 @@
-//! The peers and remotes of this member, and the members that were removed from the cluster.
+//! The members that this one knows, and those that are banned.
 //!
-//! `peer.rs` has the state of each one. The embedder decides the membership, and `api.rs` starts the tasks.
+//! `contact` has the states of a member. The embedder decides the membership, and `api` starts the tasks.
 
 use super::Peer;
-use super::old_peers::Detection;
+use super::contact::{Membership, Naming, Standing, Usage};
+use super::detection::Detection;
 use crate::MemberId;
 use crate::raftpb::RaftMessage;
 use crate::transport::report::snapshot_counters::SnapshotCounters;
@@ -13,6 +14,7 @@ use crate::transport::{MessageClass, PeerUrl, SendError, StreamKind, TransportCo
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use tokio::time::Instant;
 
 /// All peers and remotes, and the members that were removed from the cluster.
 #[derive(Debug, Default)]
@@ -22,45 +24,28 @@ pub(crate) struct Peers {
     pub(crate) unknown_requests: StreamCounters,
     /// Counts the snapshots from senders that are not peers.
     pub(crate) unknown_snapshots: Arc<SnapshotCounters>,
-    pub(crate) detection: Detection,
+    pub(crate) detection: Arc<Detection>,
 }
 
 #[derive(Debug, Default)]
 struct Members {
-    peers: Vec<Arc<Peer>>,
-    remotes: Vec<Remote>,
+    /// The peers come first, so that strangers cannot slow down the search for one.
+    known: Vec<Known>,
     /// The members that were removed, with their last addresses.
-    removed: HashMap<MemberId, Vec<PeerUrl>>,
+    banned: HashMap<MemberId, Vec<PeerUrl>>,
 }
 
-/// A member that is not a peer yet. It receives requests, but no streams.
 #[derive(Debug)]
-struct Remote {
+struct Known {
     peer: Arc<Peer>,
-    /// The remote was learned from its requests. The embedder has not added it.
-    is_learned: bool,
-    /// How many messages the remote had accepted at the last check. `None` before the first one.
-    accepted: Option<u64>,
-    /// Whether the remote had accepted messages between the last two checks.
-    was_used: bool,
+    standing: Standing,
+    usage: Usage,
 }
 
 /// How many remotes are learned from requests.
 ///
-/// Each holds three tasks and three queues. A cluster seldom adds more than one member at a time.
+/// Each holds three tasks and three queues, and its streams. A cluster seldom adds more than one member at a time.
 const LEARNED_MAX: usize = 32;
-
-/// What this member knows about another member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Membership {
-    Peer,
-    /// A peer whose streams are open to its own address, while the request comes from an unknown one.
-    ConnectedElsewhere,
-    /// A peer that has moved, while the request comes from a process at its old address.
-    Moved,
-    Removed,
-    Unknown,
-}
 
 impl Peers {
     fn read(&self) -> RwLockReadGuard<'_, Members> {
@@ -80,7 +65,7 @@ impl Peers {
         sending: Sending,
     ) -> Result<(), SendError> {
         let members = self.read();
-        let peer = members.receiver(to).ok_or(SendError::UnknownPeer)?;
+        let peer = &members.find(to).ok_or(SendError::UnknownPeer)?.peer;
         let class = MessageClass::of(message.head().message_type);
         peer.send(message, class, sending)
             .inspect_err(|error| peer.drops.refused(to, class, *error))
@@ -88,77 +73,81 @@ impl Peers {
 
     /// Wakes the writers of all streams that have messages.
     pub(crate) fn wake_writers(&self) {
-        for peer in &self.read().peers {
+        for Known { peer, .. } in &self.read().known {
             StreamKind::ALL.into_iter().for_each(|kind| peer.queue(kind).wake_writer());
             peer.answers.wake_writer();
         }
     }
 
+    fn select(&self, matches: impl Fn(Standing) -> bool) -> Vec<Arc<Peer>> {
+        self.read()
+            .known
+            .iter()
+            .filter(|it| matches(it.standing))
+            .map(|it| it.peer.clone())
+            .collect()
+    }
+
     /// Returns all peers, without the remotes.
     pub(crate) fn all(&self) -> Vec<Arc<Peer>> {
-        self.read().peers.clone()
+        self.select(Standing::is_peer)
     }
 
     /// Returns all peers and remotes.
     pub(crate) fn receivers(&self) -> Vec<Arc<Peer>> {
-        let members = self.read();
-        let remotes = members.remotes.iter().map(|remote| &remote.peer);
-        members.peers.iter().chain(remotes).cloned().collect()
-    }
-
-    pub(crate) fn remotes(&self) -> Vec<Arc<Peer>> {
-        self.read().remotes.iter().map(|remote| remote.peer.clone()).collect()
+        self.select(|_| true)
     }
 
     /// Returns the peer or remote with this id.
     pub(crate) fn receiver(&self, id: MemberId) -> Option<Arc<Peer>> {
-        self.read().receiver(id).cloned()
+        self.read().find(id).map(|it| it.peer.clone())
     }
 
+    /// Returns the peer with this id.
     pub(crate) fn find(&self, id: MemberId) -> Option<Arc<Peer>> {
-        self.read().find(id).cloned()
+        self.read().find(id).filter(|it| it.standing.is_peer()).map(|it| it.peer.clone())
     }
 
-    /// Adds a peer, which may have been removed before. Returns `None` if it already exists.
+    pub(crate) fn standing(&self, id: MemberId) -> Option<Standing> {
+        self.read().find(id).map(|it| it.standing)
+    }
+
+    /// Adds a peer or a remote, and lifts its ban. Returns the member and whether it has just become a peer.
     ///
-    /// A remote becomes a peer, and keeps its queued messages.
+    /// A remote gets the new addresses, and keeps its queued messages. A peer keeps its addresses.
     pub(crate) fn add(
         &self,
         id: MemberId,
+        naming: Naming,
         urls: &[PeerUrl],
         config: &TransportConfig,
-    ) -> Option<Arc<Peer>> {
+    ) -> (Arc<Peer>, bool) {
         let mut members = self.write();
-        let former_urls = members.removed.remove(&id).filter(|_| !urls.is_empty());
-        if members.find(id).is_some() {
-            return None;
-        }
-        let peer = match members.remove_remote(id) {
-            Some(remote) => {
-                remote.update_urls(urls);
-                remote
-            }
-            None => Arc::new(Peer::new(id, urls, config)),
+        let former_urls = members.banned.remove(&id).filter(|_| !urls.is_empty());
+        let (peer, was_peer) = match members.find(id) {
+            Some(known) => (known.peer.clone(), known.standing.is_peer()),
+            None => (members.insert(Peer::new(id, urls, config, self.detection.clone())), false),
         };
-        peer.add_former_urls(former_urls.unwrap_or_default());
-        members.peers.push(peer.clone());
-        Some(peer)
+        let is_peer = members.rename(id, naming).is_some_and(Standing::is_peer);
+        if !was_peer {
+            let mut contact = peer.contact();
+            contact.set_urls(urls);
+            contact.add_former_urls(former_urls.unwrap_or_default());
+        }
+        (peer, is_peer && !was_peer)
     }
 
-    /// Adds a remote, or changes the addresses of one. Does nothing if the member is a peer.
-    pub(crate) fn add_remote(&self, id: MemberId, urls: &[PeerUrl], config: &TransportConfig) {
+    /// Changes the standing of a known member.
+    pub(crate) fn rename(&self, id: MemberId, naming: Naming) {
+        self.write().rename(id, naming);
+    }
+
+    /// Returns the peer with this id, which now counts as named by the embedder.
+    pub(crate) fn rename_peer(&self, id: MemberId) -> Option<Arc<Peer>> {
         let mut members = self.write();
-        members.removed.remove(&id);
-        if members.find(id).is_some() {
-            return;
-        }
-        match members.remotes.iter_mut().find(|remote| remote.peer.id == id) {
-            Some(remote) => {
-                remote.is_learned = false;
-                remote.peer.update_urls(urls);
-            }
-            None => members.remotes.push(Remote::new(id, urls, config, false)),
-        }
+        let peer = members.find(id).filter(|it| it.standing.is_peer())?.peer.clone();
+        members.rename(id, Naming::Peer);
+        Some(peer)
     }
 
     /// Adds the sender of a request as a remote, unless this member knows it.
@@ -167,78 +156,60 @@ impl Peers {
     /// strangers cannot displace a member that has accepted messages.
     pub(crate) fn learn_remote(&self, id: MemberId, urls: &[PeerUrl], config: &TransportConfig) {
         let mut members = self.write();
-        if members.receiver(id).is_some() || members.removed.contains_key(&id) {
+        if members.find(id).is_some() || members.banned.contains_key(&id) {
             return;
         }
-        let learned = members.remotes.iter().filter(|remote| remote.is_learned).count();
-        let unused = match learned {
-            LEARNED_MAX.. => {
-                let is_unused =
-                    |remote: &Remote| remote.is_learned && !remote.is_used() && !remote.was_used;
-                let Some(unused) = members.remotes.iter().position(is_unused) else {
-                    return;
-                };
-                Some(members.remotes.remove(unused))
-            }
-            _ => None,
-        };
-        members.remotes.push(Remote::new(id, urls, config, true));
-        drop(members);
-        if let Some(unused) = unused {
-            unused.peer.close(Close::AtOnce);
+        let learned = || members.known.iter().filter(|it| it.standing == Standing::Learned);
+        let mut unused = None;
+        if learned().count() >= LEARNED_MAX {
+            let is_unused = |it: &&Known| !it.usage.is_recent(it.peer.accepted());
+            let Some(id) = learned().find(is_unused).map(|it| it.peer.id) else { return };
+            unused = members.remove(id);
         }
+        members.insert(Peer::new(id, urls, config, self.detection.clone()));
+        drop(members);
+        unused.inspect(|unused| unused.close(Close::AtOnce));
     }
 
-    /// Removes the learned remotes that have accepted no message since the last call.
-    pub(crate) fn remove_unused_remotes(&self) {
-        let mut members = self.write();
-        let is_unused = |remote: &mut Remote| {
-            remote.is_learned && remote.accepted.is_some() && !remote.is_used()
+    /// Removes the members whose time is over, and returns them. `checks_use` must be true once a minute.
+    pub(crate) fn expire(&self, checks_use: bool) -> Vec<Arc<Peer>> {
+        let has_expired = |Known { peer, standing, usage }: &mut Known| {
+            let is_unused = checks_use && usage.check(peer.accepted());
+            standing.has_expired(peer.contact().silent_for(Instant::now()), is_unused)
         };
-        let unused: Vec<_> = members.remotes.extract_if(.., is_unused).collect();
-        for remote in &mut members.remotes {
-            remote.was_used = remote.is_used();
-            remote.accepted = Some(remote.peer.accepted());
-        }
-        drop(members);
-        for remote in unused {
-            remote.peer.close(Close::AtOnce);
-        }
+        self.write().known.extract_if(.., has_expired).map(|it| it.peer).collect()
     }
 
-    /// Records that a member was removed from the cluster. Returns the member if it was a peer or a remote.
-    pub(crate) fn remove(&self, id: MemberId) -> Option<Arc<Peer>> {
+    /// Removes a member, and sets or lifts its ban. Returns the member if it was a peer or a remote.
+    pub(crate) fn remove(&self, id: MemberId, bans: bool) -> Option<Arc<Peer>> {
         let mut members = self.write();
-        let urls = members.find(id).map(|peer| peer.urls().all());
-        members.removed.entry(id).or_default().extend(urls.into_iter().flatten());
-        match members.peers.iter().position(|peer| peer.id == id) {
-            Some(at) => Some(members.peers.remove(at)),
-            None => members.remove_remote(id),
+        let removed = members.remove(id);
+        if bans {
+            let urls = removed.iter().flat_map(|peer| peer.contact().urls());
+            members.banned.entry(id).or_default().extend(urls);
+        } else {
+            members.banned.remove(&id);
         }
+        removed
     }
 
     /// Removes all peers and remotes. They do not count as removed from the cluster.
     pub(crate) fn remove_all(&self) -> Vec<Arc<Peer>> {
-        let mut members = self.write();
-        let peers = std::mem::take(&mut members.peers);
-        let remotes = std::mem::take(&mut members.remotes);
-        peers.into_iter().chain(remotes.into_iter().map(|remote| remote.peer)).collect()
+        self.write().known.drain(..).map(|it| it.peer).collect()
     }
 
     /// Returns the members that were removed from the cluster.
     #[cfg(feature = "prometheus")]
     pub(crate) fn removed(&self) -> Vec<MemberId> {
-        self.read().removed.keys().copied().collect()
+        self.read().banned.keys().copied().collect()
     }
 
     pub(crate) fn membership(&self, id: MemberId) -> Membership {
         let members = self.read();
-        if members.removed.contains_key(&id) {
-            Membership::Removed
-        } else if members.find(id).is_some() {
-            Membership::Peer
-        } else {
-            Membership::Unknown
+        match members.find(id) {
+            Some(known) if known.standing.is_peer() => Membership::Peer,
+            None if members.banned.contains_key(&id) => Membership::Removed,
+            _ => Membership::Unknown,
         }
     }
 
@@ -250,57 +221,46 @@ impl Peers {
         peer.map_or_else(|| self.unknown_snapshots.clone(), |peer| peer.snapshots_received.clone())
     }
 
-    /// Whether the peer reads a stream from this member at one of its own addresses.
-    pub(crate) fn is_connected(&self, id: MemberId) -> bool {
-        self.find(id).is_some_and(|peer| peer.is_connected())
-    }
-
     /// Whether a stream to any peer is read at this address.
     pub(crate) fn have_reader_at(&self, address: IpAddr) -> bool {
-        self.read().peers.iter().any(|peer| peer.has_reader(|reader| reader == address))
+        let members = self.read();
+        let mut peers = members.known.iter().filter(|it| it.standing.is_peer());
+        peers.any(|it| it.peer.contact().has_reader(|reader| reader == address))
     }
 
     /// Whether any peer has this address, or any remote that the embedder has added.
     pub(crate) fn have_address(&self, address: IpAddr) -> bool {
         let members = self.read();
-        let remotes = members.remotes.iter().filter(|remote| !remote.is_learned);
-        let mut known = members.peers.iter().chain(remotes.map(|remote| &remote.peer));
-        known.any(|peer| peer.urls().has_address(address))
+        let mut named = members.known.iter().filter(|it| it.standing != Standing::Learned);
+        named.any(|it| it.peer.contact().has_address(address))
     }
 }
 
 impl Members {
     #[inline]
-    fn find(&self, id: MemberId) -> Option<&Arc<Peer>> {
-        self.peers.iter().find(|peer| peer.id == id)
+    fn find(&self, id: MemberId) -> Option<&Known> {
+        self.known.iter().find(|it| it.peer.id == id)
     }
 
-    #[inline]
-    fn receiver(&self, id: MemberId) -> Option<&Arc<Peer>> {
-        self.find(id).or_else(|| {
-            let mut remotes = self.remotes.iter().map(|remote| &remote.peer);
-            remotes.find(|remote| remote.id == id)
-        })
+    fn insert(&mut self, peer: Peer) -> Arc<Peer> {
+        let (peer, standing, usage) = (Arc::new(peer), Standing::Learned, Usage::default());
+        self.known.push(Known { peer: peer.clone(), standing, usage });
+        peer
     }
 
-    fn remove_remote(&mut self, id: MemberId) -> Option<Arc<Peer>> {
-        let at = self.remotes.iter().position(|remote| remote.peer.id == id)?;
-        Some(self.remotes.remove(at).peer)
-    }
-}
-
-impl Remote {
-    fn new(id: MemberId, urls: &[PeerUrl], config: &TransportConfig, is_learned: bool) -> Self {
-        Self {
-            peer: Arc::new(Peer::new(id, urls, config)),
-            is_learned,
-            accepted: None,
-            was_used: false,
+    /// Returns the new standing.
+    fn rename(&mut self, id: MemberId, naming: Naming) -> Option<Standing> {
+        let known = self.known.iter_mut().find(|it| it.peer.id == id)?;
+        let standing = known.standing.after(naming);
+        if std::mem::replace(&mut known.standing, standing) != standing {
+            known.usage = Usage::default();
+            self.known.sort_by_key(|it| !it.standing.is_peer());
         }
+        Some(standing)
     }
 
-    /// Whether the remote has accepted messages since the last check.
-    fn is_used(&self) -> bool {
-        self.peer.accepted() > self.accepted.unwrap_or(0)
+    fn remove(&mut self, id: MemberId) -> Option<Arc<Peer>> {
+        let at = self.known.iter().position(|it| it.peer.id == id)?;
+        Some(self.known.remove(at).peer)
     }
 }

@@ -46,9 +46,26 @@ pub(crate) const DUPLEX: &str = "X-Raftwire-Duplex";
 /// Marks a probe as a greeting. In the response, its value is the id of the member.
 pub(crate) const GREETING: &str = "X-Raftwire-Greeting";
 
+/// Names the [`Process`] of the sender, in requests and responses. Only raftwire's own dialects have this header.
+pub(crate) const PROCESS: &str = "X-Raftwire-Process";
+
+/// The path and the protocol of a stream whose sender has dialed.
+pub(crate) const PUSH_PREFIX: &str = "/raftwire/push/";
+pub(crate) const PUSH_PROTOCOL: &str = "raftwire-push";
+
 /// Offers compression, asks for it, or marks a compressed body. Its value is [`ZSTD`].
 pub(crate) const COMPRESSION: &str = "X-Raftwire-Compression";
 pub(crate) const ZSTD: &str = "zstd";
+
+/// A random number that tells one run of a transport from the others with the same id. It is no secret.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Process(pub(crate) u64);
+
+impl Process {
+    pub(crate) fn of(headers: &Headers) -> Option<Self> {
+        u64::from_str_radix(std::str::from_utf8(headers.get(PROCESS)?).ok()?, 16).ok().map(Self)
+    }
+}
 
 /// The values that this member sends in its headers, and compares with those of peers.
 #[derive(Clone, Debug)]
@@ -61,6 +78,8 @@ pub(crate) struct Identity {
     pub(crate) version_min: Version,
     /// `None` for etcd's dialects, which all members can read.
     pub(crate) dialect: Option<&'static str>,
+    /// The value of [`PROCESS`], if there is a dialect.
+    pub(crate) process_text: Option<String>,
     pub(crate) has_groups: bool,
     pub(crate) is_duplex: bool,
     pub(crate) compresses: bool,

@@ -12,8 +12,8 @@
 use super::identity::RAFT_TERM;
 use super::identity::{
     CALL_BYTES_MAX, CALLS_PATH, CALLS_PROTOCOL, CLUSTER_ID, COMPRESSION, DIALECT, DUPLEX_PROTOCOL,
-    GREETING, GROUP, Identity, MIN_CLUSTER_VERSION, PEER_URLS, RAFT_TO, SERVER_FROM,
-    SERVER_VERSION, ZSTD, read_call_bytes_max, read_version,
+    GREETING, GROUP, Identity, MIN_CLUSTER_VERSION, PEER_URLS, PROCESS, PUSH_PREFIX, PUSH_PROTOCOL,
+    RAFT_TO, SERVER_FROM, SERVER_VERSION, ZSTD, read_call_bytes_max, read_version,
 };
 use super::snapshot_part::{PartHead, PartKind, SNAPSHOT};
 use super::stream_codec::StreamCodec;
@@ -46,6 +46,18 @@ pub(crate) fn stream_request(
 pub(crate) fn duplex_request(identity: &Identity, to: MemberId, url: &PeerUrl) -> Vec<u8> {
     let line = format!("GET /raft/stream/{}/{}", StreamKind::MsgApp, identity.id_text);
     let headers = [("Connection", "Upgrade"), ("Upgrade", DUPLEX_PROTOCOL)];
+    request_head(identity, &line, &headers, Some(to), url).into_bytes()
+}
+
+/// Returns the request that offers member `to` a stream on this connection.
+pub(crate) fn push_request(
+    identity: &Identity,
+    kind: StreamKind,
+    to: MemberId,
+    url: &PeerUrl,
+) -> Vec<u8> {
+    let line = format!("GET {PUSH_PREFIX}{kind}/{}", identity.id_text);
+    let headers = [("Connection", "Upgrade"), ("Upgrade", PUSH_PROTOCOL)];
     request_head(identity, &line, &headers, Some(to), url).into_bytes()
 }
 
@@ -166,6 +178,9 @@ fn request_head(
     }
     if let Some(dialect) = identity.dialect {
         header(DIALECT, dialect);
+    }
+    if let Some(process) = &identity.process_text {
+        header(PROCESS, process);
     }
     if let Some(to) = to {
         header(RAFT_TO, &to.to_string());

@@ -4,7 +4,7 @@
 
 use super::identity::{
     CALL_BYTES_MAX, CALLS_PROTOCOL, CLUSTER_ID, COMPRESSION, DIALECT, DUPLEX_PROTOCOL, Identity,
-    PEER_URLS, SERVER_VERSION, ZSTD,
+    PEER_URLS, PROCESS, PUSH_PROTOCOL, SERVER_VERSION, ZSTD,
 };
 use crate::http::Headers;
 use bytes::Bytes;
@@ -54,6 +54,10 @@ impl HttpResponse {
 
     pub(crate) fn with_cluster(self, identity: &Identity) -> Self {
         self.with(CLUSTER_ID, &identity.cluster_text)
+    }
+
+    pub(crate) fn with_process(self, identity: &Identity) -> Self {
+        identity.process_text.iter().fold(self, |response, it| response.with(PROCESS, it))
     }
 
     pub(crate) fn with_version(self, identity: &Identity) -> Self {
@@ -125,12 +129,28 @@ const fn reason(status: u16) -> &'static str {
 }
 
 /// Writes the response that opens a connection for calls.
-pub(crate) fn write_calls_head(bytes_max: usize, out: &mut Vec<u8>) {
-    let head = format!(
-        "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: {CALLS_PROTOCOL}\r\n\
-         {CALL_BYTES_MAX}: {bytes_max}\r\n\r\n"
+pub(crate) fn write_calls_head(identity: &Identity, bytes_max: usize, out: &mut Vec<u8>) {
+    write_upgrade(identity, CALLS_PROTOCOL, &format!("{CALL_BYTES_MAX}: {bytes_max}\r\n"), out);
+}
+
+/// Writes the response that accepts a pushed stream.
+pub(crate) fn write_push_head(identity: &Identity, out: &mut Vec<u8>) {
+    write_upgrade(identity, PUSH_PROTOCOL, "", out);
+}
+
+fn write_upgrade(identity: &Identity, protocol: &str, lines: &str, out: &mut Vec<u8>) {
+    let mut head = format!(
+        "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: {protocol}\r\n{lines}"
     );
+    write_process(identity, &mut head);
+    head.push_str("\r\n");
     out.extend_from_slice(head.as_bytes());
+}
+
+fn write_process(identity: &Identity, head: &mut String) {
+    if let Some(process) = &identity.process_text {
+        let _ = write!(head, "{PROCESS}: {process}\r\n");
+    }
 }
 
 /// Writes the response that opens a `msgapp` stream whose connection also carries the answers.
@@ -179,6 +199,7 @@ fn write_additions(identity: &Identity, names_urls: bool, is_packed: bool, head:
     if let Some(dialect) = identity.dialect {
         let _ = write!(head, "{DIALECT}: {dialect}\r\n");
     }
+    write_process(identity, head);
     if names_urls && !identity.urls_text.is_empty() {
         let _ = write!(head, "{PEER_URLS}: {}\r\n", identity.urls_text);
     }

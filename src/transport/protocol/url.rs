@@ -1,12 +1,12 @@
-//! The addresses of a peer, and the choice of the next one to dial.
-//!
-//! `socket.rs` resolves host names and connects.
+//! The address of a peer.
 
 use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
 /// The address of a peer: `http://HOST:PORT`, `https://HOST:PORT`, `unix://FILE` or `unixs://FILE`.
+///
+/// An IPv6 address may have a zone: `http://[fe80::4%eth0]:2380`, or with `%25` as etcd needs it.
 ///
 /// etcd can only dial a file of the form `NAME:NUMBER` in its working directory.
 ///
@@ -91,7 +91,7 @@ impl PeerUrl {
         self.parts().1
     }
 
-    /// Returns the host name or address. An IPv6 address has no brackets.
+    /// Returns the host name or address. An IPv6 address has no brackets and no zone.
     ///
     /// The host of a Unix socket is the name in its certificate: `NAME` for `NAME:NUMBER`, and else `localhost`.
     #[must_use]
@@ -99,9 +99,30 @@ impl PeerUrl {
         if self.is_unix() && (self.port() == 0 || self.authority().contains('/')) {
             return "localhost";
         }
+        self.host_with_zone().split('%').next().unwrap_or_default()
+    }
+
+    fn host_with_zone(&self) -> &str {
         let (host, _) = self.authority().rsplit_once(':').unwrap_or_default();
         let inner = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         inner.unwrap_or(host)
+    }
+
+    /// Returns what the system must look up. That is nothing for a Unix socket, or for an IP address without a zone.
+    ///
+    /// A URL writes the `%` of a zone as `%25`, and a socket address does not. So `%251` has two meanings.
+    pub(crate) fn hosts_to_look_up(&self) -> Vec<String> {
+        let host = self.host_with_zone();
+        if self.is_unix() || host.parse::<IpAddr>().is_ok() {
+            return Vec::new();
+        }
+        let escaped = host.split_once("%25").filter(|(_, zone)| !zone.is_empty());
+        escaped.map(|(ip, zone)| format!("{ip}%{zone}")).into_iter().chain([host.into()]).collect()
+    }
+
+    /// Returns false for an address that only [`verbatim`](Self::verbatim) accepts.
+    pub(crate) fn is_valid(&self) -> bool {
+        self.text.parse::<Self>().is_ok()
     }
 
     /// Returns the port, or 0 for a Unix socket without one.
@@ -141,15 +162,15 @@ impl FromStr for PeerUrl {
             return Err(UrlError::Path);
         }
         let (host, port) = authority.rsplit_once(':').ok_or(UrlError::Port)?;
+        let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+        let is_name = |name: &str| !name.is_empty() && name.bytes().all(allowed);
         let is_address = match host.strip_prefix('[') {
             Some(rest) => {
                 let address = rest.strip_suffix(']').ok_or(UrlError::Host)?;
-                address.parse::<std::net::Ipv6Addr>().is_ok()
+                let (address, zone) = address.split_once('%').unwrap_or((address, "0"));
+                address.parse::<std::net::Ipv6Addr>().is_ok() && is_name(zone)
             }
-            None => {
-                let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
-                !host.is_empty() && host.bytes().all(allowed)
-            }
+            None => is_name(host),
         };
         if !is_address {
             return Err(UrlError::Host);
@@ -164,87 +185,9 @@ impl FromStr for PeerUrl {
     }
 }
 
-/// Chooses the address at which a peer is dialed. Both streams from the peer use the same picker.
-///
-/// Source: etcd 3.7.4, `rafthttp/urlpick.go:24-57`.
-#[derive(Debug)]
-pub(crate) struct UrlPicker {
-    urls: Vec<PeerUrl>,
-    current: usize,
-    /// The IP addresses of the last connections, newest first. They are needed for URLs with a host name.
-    reached: Vec<IpAddr>,
-}
-
-/// How many IP addresses are remembered, besides those in URLs.
-const REACHED_MAX: usize = 4;
-
-impl UrlPicker {
-    pub(crate) fn new(urls: &[PeerUrl]) -> Self {
-        let mut urls = urls.to_vec();
-        urls.retain(|url| url.text.parse::<PeerUrl>().is_ok());
-        urls.sort();
-        urls.dedup();
-        Self { urls, current: 0, reached: Vec::new() }
-    }
-
-    /// Returns the address to dial, or `None` if the peer has none.
-    pub(crate) fn current(&self) -> Option<PeerUrl> {
-        self.urls.get(self.current).cloned()
-    }
-
-    pub(crate) fn all(&self) -> Vec<PeerUrl> {
-        self.urls.clone()
-    }
-
-    /// Returns all addresses, beginning with the current one.
-    pub(crate) fn in_dial_order(&self) -> Vec<PeerUrl> {
-        let mut urls = self.all();
-        urls.rotate_left(self.current);
-        urls
-    }
-
-    pub(crate) fn contains(&self, url: &PeerUrl) -> bool {
-        self.urls.contains(url)
-    }
-
-    /// Switches to the next address if `url` is the current one.
-    ///
-    /// If both streams fail at the same address, the second call changes nothing. So no address is skipped.
-    pub(crate) fn failed(&mut self, url: &PeerUrl) {
-        if self.urls.get(self.current) == Some(url) {
-            self.current = (self.current + 1) % self.urls.len();
-        }
-    }
-
-    /// Records that the peer was reached at `address`.
-    pub(crate) fn reached(&mut self, address: IpAddr) {
-        let address = address.to_canonical();
-        self.reached.retain(|known| *known != address);
-        self.reached.truncate(REACHED_MAX - 1);
-        self.reached.insert(0, address);
-    }
-
-    /// Whether a URL contains this address, or the peer was reached there.
-    pub(crate) fn has_address(&self, address: IpAddr) -> bool {
-        let address = address.to_canonical();
-        let names = |url: &PeerUrl| url.host().parse().is_ok_and(|host: IpAddr| host == address);
-        self.reached.contains(&address) || self.urls.iter().filter(|url| !url.is_unix()).any(names)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn never_dials_an_address_that_is_not_valid() {
-        let [invalid, valid] = ["http://a:0", "http://b:2"].map(PeerUrl::verbatim);
-        assert_eq!(invalid.to_string(), "http://a:0");
-        assert_eq!(UrlPicker::new(std::slice::from_ref(&invalid)).current(), None);
-        let mut picker = UrlPicker::new(&[invalid, valid.clone()]);
-        picker.failed(&valid);
-        assert_eq!(picker.current(), Some(valid));
-    }
 
     #[test]
     fn parses_hosts_and_ports() {
@@ -253,6 +196,7 @@ mod tests {
             ("http://infra-0.etcd_peers.svc.:1", "infra-0.etcd_peers.svc.", 1),
             ("http://[::1]:65535", "::1", 65535),
             ("https://a:2380", "a", 2380),
+            ("http://[fe80::4%1]:7000", "fe80::4", 7000),
         ] {
             let url: PeerUrl = text.parse().unwrap();
             assert_eq!((url.host(), url.port()), (host, port), "{text}");
@@ -297,32 +241,19 @@ mod tests {
             ("http://::1:1", UrlError::Host),
             ("http://[::1:1", UrlError::Host),
             ("http://[a]:1", UrlError::Host),
+            ("http://[fe80::4%]:1", UrlError::Host),
+            ("http://[fe80::4%a,b]:1", UrlError::Host),
         ] {
             assert_eq!(text.parse::<PeerUrl>(), Err(error), "{text}");
         }
     }
 
-    fn urls(ports: &[u16]) -> Vec<PeerUrl> {
-        ports.iter().map(|port| format!("http://a:{port}").parse().unwrap()).collect()
-    }
-
     #[test]
-    fn cycles_through_the_sorted_addresses() {
-        let sorted = urls(&[1, 2, 3]);
-        let mut picker = UrlPicker::new(&urls(&[3, 1, 2, 1]));
-        for url in sorted.iter().chain(&sorted) {
-            assert_eq!(picker.current().as_ref(), Some(url));
-            assert_eq!(picker.current().as_ref(), Some(url));
-            picker.failed(url);
-            // The other stream fails at the same address.
-            picker.failed(url);
-        }
-    }
-
-    #[test]
-    fn a_peer_may_have_no_address() {
-        let mut picker = UrlPicker::new(&[]);
-        assert_eq!(picker.current(), None);
-        picker.failed(&urls(&[1])[0]);
+    fn looks_up_a_zone_in_both_spellings() {
+        let hosts = |text: &str| text.parse::<PeerUrl>().unwrap().hosts_to_look_up();
+        assert_eq!(hosts("http://[fe80::4%1]:7000"), ["fe80::4%1"]);
+        assert_eq!(hosts("http://[fe80::4%25]:7000"), ["fe80::4%25"]);
+        assert_eq!(hosts("http://[fe80::4%25eth0]:7000"), ["fe80::4%eth0", "fe80::4%25eth0"]);
+        assert_eq!((hosts("http://a:1"), hosts("http://[::1]:1")), (vec!["a".to_owned()], vec![]));
     }
 }

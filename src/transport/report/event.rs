@@ -50,9 +50,9 @@ impl fmt::Display for StreamKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[allow(clippy::exhaustive_enums, reason = "there are two")]
 pub enum Direction {
-    /// From the peer, on a connection that this member dialed.
+    /// From the peer, usually on a connection that this member dialed.
     Incoming,
-    /// To the peer, on a connection that the peer dialed.
+    /// To the peer, usually on a connection that the peer dialed.
     Outgoing,
 }
 
@@ -63,6 +63,16 @@ impl fmt::Display for Direction {
             Self::Outgoing => "to",
         })
     }
+}
+
+/// How to log a failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Loudness {
+    Warning,
+    /// The peer may be starting, or is on the old network.
+    Usual,
+    /// Another line warns about it.
+    Echo,
 }
 
 /// An event of a stream, or of messages that were sent.
@@ -98,8 +108,7 @@ pub enum Event<'a> {
     },
     /// A stream from a peer could not be opened.
     ///
-    /// The transport dials again. It reports an error once, until another kind of error occurs at the same
-    /// address or a stream opens.
+    /// The transport dials again. It reports each kind of error once for each address, until the stream opens.
     ///
     /// [`ConnectionError::Removed`] means that this member was removed from the cluster for good. etcd then stops
     /// the process.

@@ -4,9 +4,10 @@
 //!
 //! The embedder installs the subscriber. The texts of the events are in `event.rs`.
 
+use super::event::Loudness;
 use crate::MemberId;
 use crate::transport::{ConnectionError, Direction, Event};
-use std::io::ErrorKind;
+use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -24,8 +25,12 @@ pub(crate) struct EventLog {
     refusals: LogLimit,
     /// Requests with the id of a connected member. Other refusals must not hide them.
     stolen_ids: LogLimit,
+    last_stolen: Mutex<Option<(Refusal, Instant)>>,
     others: LogLimit,
 }
+
+/// The sender of a refused request, and the reason.
+type Refusal = (Option<IpAddr>, String);
 
 impl EventLog {
     pub(crate) fn new() -> Self {
@@ -33,14 +38,17 @@ impl EventLog {
             span: Span::current(),
             refusals: LogLimit::default(),
             stolen_ids: LogLimit::default(),
+            last_stolen: Mutex::default(),
             others: LogLimit::default(),
         }
     }
 
-    /// Logs an event. A failure that `is_usual` at a start gets the level `info`.
-    pub(crate) fn log(&self, event: &Event<'_>, is_usual: bool) {
+    /// Logs an event. Only a failure can be less loud than a warning.
+    pub(crate) fn log(&self, event: &Event<'_>, loudness: Loudness) {
+        let is_usual = loudness == Loudness::Usual;
         let _span = self.span.enter();
         let is_allowed = match event {
+            _ if self.repeats_refusal(event) => false,
             Event::Refused { status: Some(409), .. } => self.stolen_ids.allow(),
             Event::Refused { .. } | Event::NotAccepted { .. } => self.refusals.allow(),
             Event::Cleartext { .. } => self.refusals.allow(),
@@ -54,34 +62,31 @@ impl EventLog {
                 info!(%peer, "a peer does not run raftwire, so it needs the old network");
             }
             Some((peer, error)) if is_usual => info!(%peer, %error, "waiting for a peer to start"),
+            Some((peer, error)) if loudness == Loudness::Echo => {
+                info!(%peer, %error, "another connection to a peer failed too");
+            }
             _ => write(event),
         }
     }
+
+    /// Whether the same sender has caused the last warning about a member's id. An old pod may dial for hours.
+    fn repeats_refusal(&self, event: &Event<'_>) -> bool {
+        let Event::Refused { from, status: Some(409), reason } = *event else { return false };
+        let refusal = (from.map(|from| from.ip()), reason.to_owned());
+        let mut last = self.last_stolen.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = Instant::now();
+        last.replace((refusal.clone(), now))
+            .is_some_and(|it| it.0 == refusal && now - it.1 < PERIOD)
+    }
 }
 
-pub(crate) const fn failure<'a>(event: &Event<'a>) -> Option<(MemberId, &'a ConnectionError)> {
+const fn failure<'a>(event: &Event<'a>) -> Option<(MemberId, &'a ConnectionError)> {
     match *event {
         Event::Failed { peer, error, .. }
         | Event::NotPosted { peer, error }
         | Event::Unhealthy { peer, error } => Some((peer, error)),
         _ => None,
     }
-}
-
-/// Returns the peer of a failure that a peer causes while it starts.
-pub(crate) fn starting_peer(event: &Event<'_>) -> Option<MemberId> {
-    use ConnectionError::{Dial, DialTimeout, HeadTruncated, Io, Status, UnknownMember};
-    let (peer, error) = failure(event)?;
-    match error {
-        // A fault of TLS does not go away by itself.
-        Dial(cause) | Io(cause) => {
-            !matches!(cause.kind(), ErrorKind::InvalidData | ErrorKind::Unsupported)
-        }
-        // etcd listens before it answers, and answers before it has applied the addition of this member.
-        DialTimeout(_) | HeadTruncated | Status(503, _) | UnknownMember => true,
-        _ => false,
-    }
-    .then_some(peer)
 }
 
 fn write(event: &Event<'_>) {
@@ -203,7 +208,7 @@ mod tests {
         tracing::subscriber::with_default(subscriber, || {
             let log = EventLog::new();
             let (peer, kind) = (MemberId(0xab), StreamKind::Message);
-            let log = |event: &Event<'_>| log.log(event, false);
+            let log = |event: &Event<'_>| log.log(event, Loudness::Warning);
             log(&Event::Read { peer, kind });
             log(&Event::Failed { peer, kind, error: &ConnectionError::UnknownMember });
             log(&Event::Failed { peer, kind, error: &ConnectionError::Removed });

@@ -5,14 +5,15 @@
 use crate::MemberId;
 use crate::transport::{ProbeStats, SnapshotStats, StreamKind};
 use std::ops::Add;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 /// The counters of one stream kind of a peer, in both directions.
 #[derive(Debug, Default)]
 pub(crate) struct StreamCounters {
-    incoming_open: AtomicBool,
+    /// A pushed stream and the dialed one that replaces it are both open for a moment.
+    incoming_open: AtomicU64,
     incoming_connections: AtomicU64,
     write_calls: AtomicU64,
     written_batches: AtomicU64,
@@ -33,19 +34,19 @@ impl StreamCounters {
     /// Marks the stream from the peer as open until the guard is dropped. Returns the number of the
     /// connection, counted from 1.
     pub(crate) fn open_incoming(&self) -> (u64, impl Drop) {
-        struct Open<'a>(&'a AtomicBool);
+        struct Open<'a>(&'a AtomicU64);
         impl Drop for Open<'_> {
             fn drop(&mut self) {
-                self.0.store(false, Ordering::Relaxed);
+                self.0.fetch_sub(1, Ordering::Relaxed);
             }
         }
-        self.incoming_open.store(true, Ordering::Relaxed);
+        self.incoming_open.fetch_add(1, Ordering::Relaxed);
         let connections = self.incoming_connections.fetch_add(1, Ordering::Relaxed) + 1;
         (connections, Open(&self.incoming_open))
     }
 
-    pub(crate) fn is_incoming_open(&self) -> bool {
-        self.incoming_open.load(Ordering::Relaxed)
+    fn is_incoming_open(&self) -> bool {
+        self.incoming_open.load(Ordering::Relaxed) > 0
     }
 
     pub(crate) fn wrote(&self, bytes: usize) {

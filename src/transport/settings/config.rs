@@ -404,7 +404,7 @@ impl Default for QueueLimits {
 #[non_exhaustive]
 pub struct Timeouts {
     /// How long connecting to a peer may take. 2 s by default, as in etcd: 1 s plus an election timeout.
-    /// A TLS handshake has a timeout of its own.
+    /// It holds for each address of a host name. The lookup of the name may take longer, and a TLS handshake has its own timeout.
     pub connect: Duration,
     /// How long an accepted connection may take to open a stream, and a dialed peer to respond. 5 s by default.
     ///
@@ -478,13 +478,13 @@ impl Default for Timeouts {
 /// The first attempt after a stream has ended follows at once. Further waits double from `wait_min` to
 /// `wait_max`. Each is shortened by a random part of up to half, so that members do not dial at the same
 /// moment. The ids of the two members seed these parts, so a simulation repeats exactly. A stream that was
-/// open for `wait_max` resets the waits.
+/// open for `wait_max` resets the waits. A sign of life from the peer ends a wait at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Redial {
     /// The first wait. 100 ms by default. etcd always waits this long.
     pub wait_min: Duration,
-    /// The longest wait. 1 s by default. After a restart, a peer may wait this long for its stream.
+    /// The longest wait. 1 s by default.
     pub wait_max: Duration,
 }
 

@@ -60,7 +60,10 @@ async fn answers_return_with_the_appends_only_if_both_members_agree() {
             }
             let stats = follower.peer(1);
             let ways = (stats.streams[1].written_messages, stats.pipeline.written_messages);
-            assert_eq!(ways, if is_duplex == [true; 2] { (4, 0) } else { (0, 4) }, "{is_duplex:?}");
+            // With groups, the follower soon pushes the stream that it lacks.
+            let without_duplex = if has_groups { (2, 2) } else { (0, 4) };
+            let expected = if is_duplex == [true; 2] { (4, 0) } else { without_duplex };
+            assert_eq!(ways, expected, "{is_duplex:?}");
             assert_eq!(leader.recorder.events("ended"), [""; 0]);
         }
     }

@@ -23,9 +23,10 @@ async fn any_other_server_is_old_and_gets_only_probes() {
     let pages = ["200 OK", "204 No Content", "401 Unauthorized", "403 Forbidden", "404 Not Found"];
     let pages = pages.map(|status| responds(response(status, "", "")));
     let closes = Endpoint::Responds(Vec::new(), Some(ms(0)));
-    for server in
-        pages.into_iter().chain([responds(b"\0\0\0\x04\0\0\0\0\0"), closes, Endpoint::Silent])
-    {
+    // The last three begin like an alert of TLS.
+    let raw =
+        [&b"\0\0\0\x04\0\0\0\0\0"[..], b"\x15\0\0\0bad", b"\x15\x03ok", b"\x15"].map(responds);
+    for server in pages.into_iter().chain(raw).chain([closes, Endpoint::Silent]) {
         for secret in [None, Some("a")] {
             let (network, member) = detecting(server.clone(), secret);
             member.send_all(&[heartbeat(1)]);
@@ -102,5 +103,34 @@ async fn a_refused_certificate_makes_no_peer_old() {
         assert_eq!(change(&one, None).await, Some(false));
         assert!(timeout(ms(700), change(&one, Some(false))).await.is_err());
         assert_eq!(one.recorder.events("opened"), [""; 0]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_peer_with_open_streams_stays_new_whatever_a_dial_finds() {
+    let closes = Endpoint::Responds(Vec::new(), Some(ms(0)));
+    for bad in [closes, Endpoint::Silent, responds(response("503 Busy", "", ""))] {
+        let (network, [one, _two]) = network_and_pair().await;
+        one.transport.detect_old_peers();
+        network.set(&url("two"), bad);
+        for _ in 0..100 {
+            one.send_errors(&[proposal(100_000)]);
+            sleep(ms(100)).await;
+            assert_ne!(one.transport.is_old_peer(TWO), Some(true));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_that_closes_after_the_handshake_keeps_the_verdict() {
+    let (network, secure) = (Network::default(), "https://two:2380".parse().unwrap());
+    network.set(&secure, responds(response("404 Not Found", "", "")));
+    let one = Member::start(1, &network);
+    one.transport.detect_old_peers();
+    one.transport.add_peer(TWO, std::slice::from_ref(&secure)).unwrap();
+    assert_eq!(change(&one, None).await, Some(true));
+    for bad in [Endpoint::Responds(Vec::new(), Some(ms(0))), Endpoint::Silent] {
+        network.set(&secure, bad);
+        assert_eq!(change(&one, Some(true)).await, None);
     }
 }

@@ -14,7 +14,7 @@ async fn warns_at_once_only_about_what_does_not_go_away() {
         (Endpoint::Refuses, 0, "cannot connect"),
         (answer("503 Service Unavailable", "", "starting"), 0, "status 503: starting"),
         (answer("404 Not Found", version, ""), 0, "does not know this member"),
-        (answer("412 Precondition Failed", version, "cluster ID mismatch"), 2, "another cluster"),
+        (answer("412 Precondition Failed", version, "cluster ID mismatch"), 1, "another cluster"),
     ] {
         let file = tempfile::NamedTempFile::new().unwrap();
         let log = tracing_subscriber::fmt().with_max_level(Level::WARN);
@@ -24,8 +24,26 @@ async fn warns_at_once_only_about_what_does_not_go_away() {
         sleep(Duration::from_secs(9)).await;
         assert_eq!(warnings().lines().count(), early, "{}", warnings());
         sleep(Duration::from_secs(20)).await;
-        // One for each stream.
-        assert_eq!(warnings().matches(error).count(), 2, "{}", warnings());
+        assert_eq!(warnings().matches(error).count(), 1, "{}", warnings());
         assert_eq!(member.recorder.events("failed").len(), 2);
     }
+}
+
+/// A sidecar without a backend accepts, and then resets or closes.
+#[tokio::test(start_paused = true)]
+async fn warns_once_although_the_failures_alternate_and_all_tasks_see_them() {
+    let _second = Dispatch::new(NoSubscriber::new());
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let log = tracing_subscriber::fmt().with_max_level(Level::WARN);
+    let _log = set_default(log.with_writer(file.reopen().unwrap()).finish());
+    let (network, member) = dialing(Endpoint::Refuses);
+    let endpoints = [Endpoint::Refuses, Endpoint::Responds(Vec::new(), Some(ms(0)))];
+    for endpoint in endpoints.iter().cycle().take(100) {
+        network.set(&url("two"), endpoint.clone());
+        member.send_errors(&[heartbeat(1), append(1, &[1])]);
+        sleep(ms(400)).await;
+    }
+    let warnings = std::fs::read_to_string(&file).unwrap();
+    assert_eq!(warnings.lines().count(), 1, "{warnings}");
+    assert_eq!(member.recorder.events("from 2 failed").len(), 2);
 }

@@ -55,6 +55,7 @@ impl<R: Release> Target<R> {
         // openraft may pass the node of an earlier membership.
         let is_newer = !link.is_served.load(Relaxed);
         let Route { host: member, inbox } = link.learn_node(&id, node, is_newer);
+        link.host.directory.count_client(member, true);
         let is_peer = link.dial(&id, member).is_ok().into();
         Self {
             link,
@@ -83,6 +84,10 @@ impl<R: Release> Target<R> {
         sent.map_err(|error| match error {
             SendError::QueueFull => {
                 self.broken(self.link.host.transport.explain(self.member, error))
+            }
+            SendError::UnknownPeer if !self.link.host.transport.is_banned(self.member) => {
+                self.is_peer.store(false, Relaxed);
+                self.lost(&error.to_string())
             }
             _ => self.lost(&error.to_string()),
         })
@@ -175,6 +180,12 @@ impl<R: Release> Target<R> {
             Some(local) => Fault::Timeout { local, target: self.node.clone(), timeout },
             None => self.broken(format_args!("no answer within {timeout:?}")),
         }
+    }
+}
+
+impl<R: Release> Drop for Target<R> {
+    fn drop(&mut self) {
+        self.link.host.directory.count_client(self.member, false);
     }
 }
 

@@ -52,6 +52,8 @@ pub struct Link<R: Release> {
     commits: Mutex<Commits>,
     /// The latest leader that has sent an append, and how many entries it has called committed.
     committed: Mutex<(Rank<R>, u64)>,
+    /// The log id of the last membership. `None` before the first one.
+    pub(super) membership: Mutex<Option<Option<R::LogId>>>,
     /// The last leader that raft has accepted.
     leader: AtomicU64,
     new_leader: Notify,
@@ -77,6 +79,7 @@ impl<R: Release> Link<R> {
             may_defer: AtomicBool::new(false),
             commits: Mutex::default(),
             committed: Mutex::default(),
+            membership: Mutex::default(),
             leader: AtomicU64::new(0),
             new_leader: Notify::new(),
             last_fault: Mutex::default(),

@@ -5,6 +5,7 @@
 
 use super::link::{Idle, Link};
 use crate::format::BoxError;
+use crate::host::directory::Lifts;
 use crate::wire::id::{member, member_id, member_of};
 use crate::wire::release::Release;
 use raftwire::raftpb::Message;
@@ -61,13 +62,33 @@ impl<R: Release> Link<R> {
         self.replica.get().map_or(self.host.id, |replica| replica.own)
     }
 
-    /// Takes the addresses of a current membership.
-    pub fn learn(&self, membership: &R::Membership) {
+    /// Takes a current membership, and the id of its entry.
+    pub fn learn(&self, membership: &R::Membership, log_id: Option<R::LogId>) {
         self.recent().followers = R::nodes(membership).count().saturating_sub(1);
-        let routes = R::nodes(membership).map(|(id, node)| (id, self.learn_node(id, node, true)));
-        let Some(replica) = self.replica.get() else { return routes.for_each(drop) };
-        let routes = routes.map(|(id, route)| (id.clone(), route)).collect();
-        *replica.routes() = routes;
+        let routes: BTreeMap<_, _> = R::nodes(membership)
+            .map(|(id, node)| (id.clone(), self.learn_node(id, node, true)))
+            .collect();
+        let last =
+            self.membership.lock().unwrap_or_else(PoisonError::into_inner).replace(log_id.clone());
+        let lifts = match R::voters(membership) {
+            _ if last.is_none_or(|last| last == log_id) => Lifts::None,
+            [_] => Lifts::All,
+            _ => Lifts::Added,
+        };
+        let hosts: Vec<_> = routes.values().map(|route| route.host).collect();
+        self.host.directory.follow(self.group, &hosts, lifts);
+        // A voter that has restarted dials the others, so that its leader finds it before the election timeout.
+        let is_voter = |id: &R::Id| R::voters(membership).iter().any(|voters| voters.contains(id));
+        let voters = || routes.iter().filter(|(id, _)| is_voter(id));
+        if voters().any(|(id, _)| member(id) == self.own()) {
+            for (id, route) in voters().filter(|(_, it)| !self.host.transport.is_banned(it.host)) {
+                // A call to the node reports the error.
+                let _ = self.dial(id, route.host);
+            }
+        }
+        if let Some(replica) = self.replica.get() {
+            *replica.routes() = routes;
+        }
     }
 
     /// Records the address of a node's host. Without `is_newer`, only the group's first address counts.

@@ -1,4 +1,4 @@
-//! The addresses of the nodes that the groups of a host have named.
+//! Tells the transport what the memberships of all groups say: which nodes there are, and at which addresses.
 
 use crate::error::ErrorKind;
 use crate::wire::id::{NodeId, member};
@@ -58,6 +58,12 @@ struct Known {
     id: Box<dyn Any + Send>,
     /// The address that each group has for the node.
     named: HashMap<GroupId, String>,
+    /// The groups whose membership has the node, and whether this host belongs to them too.
+    groups: HashMap<GroupId, bool>,
+    /// How many clients of openraft call the node. A leader replicates to a removed node until the removal is committed.
+    clients: usize,
+    /// Whether the application has named the node with `add_node`.
+    is_added: bool,
     urls: Vec<PeerUrl>,
     /// Why the last address cannot be used.
     fault: Option<NoRoute>,
@@ -67,6 +73,10 @@ struct Known {
 }
 
 impl Known {
+    fn is_needed(&self) -> bool {
+        self.clients > 0 || self.groups.values().any(|is_shared| *is_shared)
+    }
+
     fn leave_old_addresses(&mut self) {
         self.urls.clear();
         self.news = News::Move;
@@ -80,6 +90,16 @@ enum News {
     Address,
     /// The node has left its old addresses.
     Move,
+}
+
+/// Whose ban a membership lifts, among the nodes that it names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lifts {
+    /// The membership is not new. The application may have banned a node because of a later one.
+    None,
+    /// A joint membership still names the voters that are leaving.
+    Added,
+    All,
 }
 
 /// Reads `HOST:PORT` or a URL. A slash at the end is allowed, because the crates `url` and `http` add one.
@@ -117,6 +137,9 @@ impl Directory {
         let known = nodes.entry(member).or_insert_with(|| Known {
             id: Box::new(node.clone()),
             named: HashMap::new(),
+            groups: HashMap::new(),
+            clients: 0,
+            is_added: false,
             urls: Vec::new(),
             fault: None,
             is_remote: false,
@@ -135,6 +158,7 @@ impl Directory {
     /// Replaces all addresses of a node by the one that the application names.
     pub(crate) fn set<I: NodeId>(&self, node: &I, address: &str) -> Result<(), NoRoute> {
         self.with(node, |member, known| {
+            known.is_added = true;
             known.leave_old_addresses();
             self.add_address(member, known, address);
             self.update_peer(member, known)
@@ -201,7 +225,9 @@ impl Directory {
             if member == self.local {
                 return Ok(member);
             }
-            if !known.is_remote && !known.urls.is_empty() {
+            // The transport forgets a node that no group needs.
+            let may_be_forgotten = || !known.is_needed() && !self.transport.is_banned(member);
+            if !known.urls.is_empty() && (!known.is_remote || may_be_forgotten()) {
                 self.set_remote(member, known);
             }
             match &known.fault {
@@ -210,13 +236,6 @@ impl Directory {
                 None => Ok(member),
             }
         })
-    }
-
-    /// Accepts the streams of a candidate that this host has called. If the candidate has moved, the vote reaches it only on those streams.
-    pub(crate) fn hear_candidate(&self, member: MemberId) {
-        if self.nodes().get(&member).is_some_and(|known| known.is_remote) {
-            let _ = self.transport.adopt_remote(member);
-        }
     }
 
     fn set_remote(&self, member: MemberId, known: &mut Known) {
@@ -255,7 +274,46 @@ impl Directory {
         self.nodes().get(&member)?.fault.clone().map(String::from)
     }
 
+    /// Counts a new client of a node, or one that has ended.
+    pub(crate) fn count_client(&self, member: MemberId, is_new: bool) {
+        if let Some(known) = self.nodes().get_mut(&member) {
+            known.clients =
+                if is_new { known.clients + 1 } else { known.clients.saturating_sub(1) };
+            self.tell_need(member, known);
+        }
+    }
+
+    /// Takes the hosts of a group's membership. Those that no group needs any more are forgotten.
+    pub(crate) fn follow(&self, group: GroupId, hosts: &[MemberId], lifts: Lifts) {
+        let is_shared = hosts.contains(&self.local);
+        self.nodes().retain(|&member, known| {
+            let is_named = hosts.contains(&member);
+            let before = match is_named {
+                true => known.groups.insert(group, is_shared),
+                false => known.groups.remove(&group),
+            };
+            let lifts = lifts == Lifts::All || (lifts == Lifts::Added && before.is_none());
+            if is_named && lifts && self.transport.is_banned(member) {
+                self.transport.forget_peer(member);
+                known.is_remote = false;
+            }
+            if is_named || before.is_some() {
+                self.tell_need(member, known);
+            }
+            // While the transport has the node, a new address must count as a move.
+            let is_kept = known.is_added || known.clients > 0 || !known.groups.is_empty();
+            let is_elsewhere = before.is_none() && known.named.keys().any(|other| *other != group);
+            is_kept || is_elsewhere || self.transport.peer(member).is_some()
+        });
+    }
+
+    fn tell_need(&self, member: MemberId, known: &mut Known) {
+        known.is_remote &= known.is_needed();
+        self.transport.set_named(member, known.is_needed());
+    }
+
     pub(crate) fn forget(&self, group: GroupId) {
+        self.follow(group, &[], Lifts::None);
         self.nodes().values_mut().for_each(|known| drop(known.named.remove(&group)));
     }
 }

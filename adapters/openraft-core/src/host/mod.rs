@@ -5,7 +5,7 @@
 #[doc(hidden)]
 pub(crate) mod calls;
 pub(crate) mod config;
-mod directory;
+pub(crate) mod directory;
 mod fallback;
 #[doc(hidden)]
 pub(crate) mod groups;
@@ -129,11 +129,6 @@ impl Host {
             router,
             groups,
         })
-    }
-
-    /// Call this for each valid request for a vote.
-    pub fn hear_candidate(&self, peer: MemberId) {
-        self.directory.hear_candidate(peer);
     }
 
     /// Returns whether a call to `member` is useless. Only a peer is dialed again and again, so only its verdict is current.

@@ -4,6 +4,7 @@ mod allocations;
 mod batches;
 mod calls;
 pub(crate) mod cluster;
+mod comebacks;
 mod commands;
 mod forwarding;
 mod moves;

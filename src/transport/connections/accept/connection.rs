@@ -6,7 +6,7 @@
 use super::http_server::{HttpServer, Refusal, Request, Step, http_date};
 use super::message_request::MessageReceiver;
 use super::posted::{CODEC_LIMITS, Origin, explain_undecodable};
-use super::route::{Endpoint, without_host};
+use super::route::{Endpoint, moved, without_host};
 use super::snapshot_parts;
 use super::snapshot_request::{self, Incoming};
 use crate::MemberId;
@@ -14,18 +14,19 @@ use crate::error::Fault;
 use crate::http::{Body, Headers};
 use crate::transport::connections::callee::serve_calls;
 use crate::transport::connections::connection_slots::{Evicted, Slot};
-use crate::transport::connections::context::{OpenStream, TaskContext};
-use crate::transport::connections::receive::Answers;
-use crate::transport::connections::remotes::announced_urls;
+use crate::transport::connections::context::TaskContext;
+use crate::transport::connections::outgoing::Outgoing;
+use crate::transport::connections::receive::read_pushed;
+use crate::transport::connections::remotes::claim;
 use crate::transport::net::body::{BodyReader, BodyTimeout};
-use crate::transport::net::socket::{limit_unsent, write_all};
-use crate::transport::peer::peers::Membership;
-use crate::transport::protocol::response::{HttpResponse, write_calls_head};
+use crate::transport::net::socket::write_all;
+use crate::transport::peer::contact::Claim;
+use crate::transport::protocol::response::{HttpResponse, write_calls_head, write_push_head};
 use crate::transport::protocol::snapshot_part::{PartKind, SNAPSHOT, WAITS};
 use crate::transport::protocol::stream_codec::StreamCodec;
-use crate::transport::send::{Carriage, Encoder, StreamWriter};
+use crate::transport::send::Carriage;
 use crate::transport::{
-    BoxSocket, ConnectionError, Direction, Event, HttpRequest, StreamKind, TransportMessage,
+    BoxSocket, ConnectionError, Event, HttpRequest, StreamKind, TransportMessage,
 };
 use jiff::Timestamp;
 use std::future::{Future, poll_fn};
@@ -54,47 +55,27 @@ pub(crate) async fn serve_connection<M: TransportMessage>(
             while_held(&context, &mut slot, connection.answer_calls(from, bytes_max)).await;
             return;
         }
+        Some(Requested::Push { kind, from }) => {
+            write_push_head(&context.identity, &mut connection.responses);
+            let is_open = connection.write_responses().await.is_some();
+            drop(slot);
+            if let Some(peer) = context.peers.receiver(from).filter(|_| is_open) {
+                let Connection { socket, server, is_peer, claim, .. } = connection;
+                let (pool, early) = (context.pool_for(is_peer), server.unparsed.freeze());
+                read_pushed(&context, &peer, (kind, claim.process), socket, pool, early).await;
+            }
+            return;
+        }
         None => return,
     };
-    let from = slot.from.map(|from| from.ip());
-    let pool =
-        (carriage == Carriage::Appends).then(|| context.pool_for_answers(connection.is_peer));
+    let is_appends = carriage == Carriage::Appends;
+    let answers = is_appends.then(|| context.pool_for_answers(connection.is_peer));
     drop(slot);
-    let kind = codec.kind();
-    let socket = connection.socket;
-    let Some(peer) = context.peers.find(to) else {
-        return;
-    };
-    let config = &context.config;
-    if let (StreamKind::Message, Some(bytes)) = (kind, config.socket.unsent_bytes) {
-        limit_unsent(&socket, bytes);
+    if let Some(peer) = context.peers.receiver(to) {
+        let (reader, is_raftwire) = (connection.claim, connection.server.is_raftwire);
+        let stream = Outgoing { codec, carriage, is_packed, answers, reader, is_raftwire };
+        stream.write(&context, &peer, connection.socket).await;
     }
-    let on_written = |messages| context.emit(&Event::Written { peer: peer.id, kind, messages });
-    let (queue, counters) = (peer.queue(kind), peer.counters(kind));
-    peer.set_reader(kind, from);
-    let timeouts = &config.timeouts;
-    let encoder = Encoder::stream(codec, config.codec.clone());
-    let writer = StreamWriter::attach(
-        &socket,
-        queue,
-        encoder,
-        counters,
-        timeouts,
-        carriage,
-        is_packed,
-        &on_written,
-        &peer.receipts,
-    );
-    let Some(writer) = writer.map(|it| it.of_stream(kind, connection.server.is_raftwire)) else {
-        return;
-    };
-    let direction = Direction::Outgoing;
-    let mut open = OpenStream::new(&context, &peer, kind, direction, writer.number());
-    // The writer counts its unwritten messages as lost when it is dropped, and `open` then reports them. So
-    // declare the writer last, to drop it first.
-    let (mut socket, mut writer) = (socket, writer);
-    let mut answers = Answers::new(&context, &peer, pool);
-    open.error = writer.run(&mut socket, |socket, cx| answers.poll(socket, cx)).await;
 }
 
 /// Runs `work` on a connection. Returns `None` if a newer connection takes its slot.
@@ -125,6 +106,7 @@ pub(super) async fn while_held<M: 'static, T>(
 enum Requested {
     Stream { codec: StreamCodec, to: MemberId, carriage: Carriage, is_packed: bool },
     Calls { from: MemberId, bytes_max: usize },
+    Push { kind: StreamKind, from: MemberId },
 }
 
 /// How many bytes of responses may wait while requests are left to answer.
@@ -148,6 +130,8 @@ struct Connection<'a, M: TransportMessage> {
     /// their bodies. If each request had its own deadline, they could hold all slots by sending requests
     /// forever. The connection of a member may be kept alive, for the requests that etcd repeats.
     is_member: bool,
+    /// The sender of the last request for a stream or for calls.
+    claim: Claim,
     opened: Instant,
     /// The number of the slot.
     slot: u64,
@@ -169,6 +153,7 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
             from: slot.from,
             is_peer: slot.is_peer,
             is_member: slot.is_peer,
+            claim: Claim::default(),
             opened: Instant::now(),
             slot: slot.number,
             server: HttpServer::new(config.head, config.http_handler.is_some()),
@@ -208,6 +193,9 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
                     endpoint: Endpoint::Calls { from, bytes_max }, ..
                 }) => {
                     return Some(Requested::Calls { from, bytes_max });
+                }
+                Step::Receive(Request { endpoint: Endpoint::Push { kind, from }, .. }) => {
+                    return Some(Requested::Push { kind, from });
                 }
                 Step::Receive(request) => self.answer(request).await?,
                 Step::OpenStream { codec, to, is_chunked, is_packed } => {
@@ -250,25 +238,11 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
         let mut has_ended = false;
         loop {
             let membership = |id, headers: &Headers| {
-                let peers = &self.context.peers;
                 // The peer may have been added after it connected.
-                let has_address = |from: SocketAddr| peers.have_address(from.ip());
-                let is_from_peer = || self.is_peer || self.from.is_some_and(has_address);
-                let has_moved = || {
-                    let announced = peers.find(id).zip(announced_urls(headers));
-                    announced.is_some_and(|(peer, urls)| peer.has_replaced(&urls))
-                };
-                match peers.membership(id) {
-                    Membership::Unknown => {
-                        self.context.learn_sender(id, headers);
-                        Membership::Unknown
-                    }
-                    Membership::Peer if peers.is_connected(id) && !is_from_peer() => {
-                        Membership::ConnectedElsewhere
-                    }
-                    Membership::Peer if has_moved() => Membership::Moved,
-                    membership => membership,
-                }
+                let has_address = |from: SocketAddr| self.context.peers.have_address(from.ip());
+                let is_trusted = self.is_peer || self.from.is_some_and(has_address);
+                self.claim = claim(self.from, headers);
+                self.context.admit(id, headers, &self.claim, is_trusted)
             };
             let identity = &self.context.identity;
             match self.server.next(identity, membership, Timestamp::now, &mut self.responses) {
@@ -301,11 +275,13 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
 
     /// Reads the body of a request and answers it. Returns `None` if the connection must end.
     async fn answer(&mut self, mut request: Request) -> Option<()> {
-        let origin = self.context.origin(&request.head.headers, self.is_peer);
+        let mut origin = self.context.origin(&request.head.headers, self.is_peer);
         if request.endpoint != Endpoint::Other {
             self.is_member = true;
-            if let Ok(Origin { named: Some(from), .. }) = origin {
-                self.context.learn_sender(from, &request.head.headers);
+            if let Ok(Origin { named: Some(from), .. }) = origin
+                && !self.context.hear(from, &request.head.headers)
+            {
+                origin = Err(moved().with_cluster(&self.context.identity));
             }
         }
         if request.expects_continue() {
@@ -457,7 +433,11 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
             self.close().await;
             return None;
         }
-        write_calls_head(context.config.call_bytes_max, &mut self.responses);
+        context
+            .peers
+            .receiver(caller)
+            .inspect(|it| it.contact().asked(self.claim.process, Instant::now()));
+        write_calls_head(&context.identity, context.config.call_bytes_max, &mut self.responses);
         self.write_responses().await?;
         // The connection stays open for long, so it would be the first one that a stranger evicts.
         let peer = context.peers.find(caller);

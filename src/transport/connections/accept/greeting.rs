@@ -7,7 +7,7 @@ use super::http_server::Refusal;
 use super::http_server::Step;
 use super::route::{Endpoint, route};
 use crate::http::RequestHead;
-use crate::transport::peer::peers::Membership;
+use crate::transport::peer::contact::Membership;
 use crate::transport::protocol::identity::{GREETING, Identity};
 use crate::transport::protocol::response::HttpResponse;
 #[cfg(feature = "secret")]
@@ -35,7 +35,8 @@ impl Greeter {
         let is_for =
             |endpoint| route(request, identity, |_, _| Membership::Unknown) == Ok(endpoint);
         let signed = |(response, step): (HttpResponse, Step)| {
-            let response = response.with_cluster(identity).with_version(identity);
+            let response =
+                response.with_cluster(identity).with_version(identity).with_process(identity);
             (response.with(GREETING, &identity.id_text), step)
         };
         #[cfg(feature = "secret")]

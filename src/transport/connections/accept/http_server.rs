@@ -15,7 +15,7 @@ use super::greeting::Greeter;
 use super::route::{Endpoint, route};
 use crate::MemberId;
 use crate::http::{Body, HeadLimits, Headers, RequestHead};
-use crate::transport::peer::peers::Membership;
+use crate::transport::peer::contact::Membership;
 use crate::transport::protocol::identity::{DUPLEX, Identity, is_raftwire, names_duplex};
 use crate::transport::protocol::response::{HttpResponse, write_duplex_head, write_stream_head};
 use crate::transport::protocol::stream_codec::StreamCodec;

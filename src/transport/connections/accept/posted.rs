@@ -7,7 +7,7 @@ use crate::http::Headers;
 use crate::raftpb::MessageType;
 use crate::transport::connections::context::TaskContext;
 use crate::transport::connections::remotes::sender;
-use crate::transport::peer::peers::Membership;
+use crate::transport::peer::contact::Membership;
 use crate::transport::protocol::identity::{GROUP, is_raftwire};
 use crate::transport::protocol::response::HttpResponse;
 use crate::transport::report::message_class::is_peer_message;

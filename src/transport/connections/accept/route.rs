@@ -16,10 +16,10 @@ use crate::MemberId;
 use crate::http::{Headers, RequestHead};
 use crate::transport::StreamKind;
 use crate::transport::connections::remotes::sender;
-use crate::transport::peer::peers::Membership;
+use crate::transport::peer::contact::Membership;
 use crate::transport::protocol::identity::{
-    CALLS_PATH, CALLS_PROTOCOL, Identity, MIN_CLUSTER_VERSION, RAFT_TO, SERVER_VERSION,
-    read_call_bytes_max, read_version,
+    CALLS_PATH, CALLS_PROTOCOL, Identity, MIN_CLUSTER_VERSION, PUSH_PREFIX, PUSH_PROTOCOL, RAFT_TO,
+    SERVER_VERSION, read_call_bytes_max, read_version,
 };
 use crate::transport::protocol::response::HttpResponse;
 use crate::transport::protocol::snapshot_part::PartKind;
@@ -32,6 +32,8 @@ const STREAM_PREFIX: &str = "/raft/stream/";
 pub(super) enum Endpoint {
     /// `GET /raft/stream/KIND/FROM`: a stream to the member `from`.
     Stream { codec: StreamCodec, from: MemberId },
+    /// `GET /raftwire/push/KIND/FROM`: a stream from the member `from`, on this connection.
+    Push { kind: StreamKind, from: MemberId },
     /// `POST /raft`: the body is a message.
     Message,
     /// `POST /raft/snapshot`: the body is a `MsgSnap` and a database.
@@ -62,6 +64,10 @@ pub(super) fn route(
         "/raft/probing" => return Ok(Endpoint::Probe),
         CALLS_PATH => {
             return check_calls(request, identity, membership)
+                .map_err(|refused| refused.with_cluster(identity));
+        }
+        _ if path.starts_with(PUSH_PREFIX) && identity.dialect.is_some() => {
+            return check_push(request, path, identity, membership)
                 .map_err(|refused| refused.with_cluster(identity));
         }
         _ => match (path.strip_prefix(STREAM_PREFIX), PartKind::of_path(path)) {
@@ -105,9 +111,7 @@ fn check_stream(
         Membership::Unknown => return Err(HttpResponse::error(404, "error sender not found")),
         // etcd replaces the open stream. Then anyone who knows the ids could keep the members apart.
         Membership::ConnectedElsewhere => return Err(connected_elsewhere()),
-        Membership::Moved => {
-            return Err(HttpResponse::error(409, "member has moved to another address"));
-        }
+        Membership::Moved => return Err(moved()),
         Membership::Peer => {}
     }
     if request.headers.get(RAFT_TO) != Some(identity.id_text.as_bytes()) {
@@ -115,6 +119,22 @@ fn check_stream(
     }
     check_dialect(request, identity)?;
     Ok(Endpoint::Stream { codec: codec?, from })
+}
+
+fn check_push(
+    request: &RequestHead,
+    path: &str,
+    identity: &Identity,
+    membership: impl FnOnce(MemberId, &Headers) -> Membership,
+) -> Result<Endpoint, HttpResponse> {
+    check_method(request, "GET")?;
+    let is_upgrade = request.headers.get("Upgrade") == Some(PUSH_PROTOCOL.as_bytes());
+    match check_stream(request, path.trim_start_matches(PUSH_PREFIX), identity, membership)? {
+        Endpoint::Stream { codec, from } if is_upgrade => {
+            Ok(Endpoint::Push { kind: codec.kind(), from })
+        }
+        _ => Err(HttpResponse::error(400, "a pushed stream needs the header Upgrade")),
+    }
 }
 
 /// Unlike a stream, calls are open to a member that is not a peer. It may be asking to join the cluster.
@@ -149,6 +169,10 @@ fn check_calls(
             Ok(Endpoint::Calls { from, bytes_max })
         }
     }
+}
+
+pub(super) fn moved() -> HttpResponse {
+    HttpResponse::error(409, "member has moved to another address")
 }
 
 fn connected_elsewhere() -> HttpResponse {

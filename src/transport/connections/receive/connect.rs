@@ -9,7 +9,7 @@ use crate::transport::connections::remotes::announced_urls;
 use crate::transport::net::client::HttpClient;
 use crate::transport::net::proxy::Way;
 use crate::transport::peer::Peer;
-use crate::transport::protocol::identity::{DUPLEX, names_duplex};
+use crate::transport::protocol::identity::{DUPLEX, Process, names_duplex};
 use crate::transport::protocol::request::{
     check_stream_response, duplex_request, named_probe_request, probe_request, stream_request,
     with_compression,
@@ -21,6 +21,7 @@ use bytes::Bytes;
 /// A stream that the peer has opened.
 pub(super) struct Connected {
     pub(super) codec: StreamCodec,
+    pub(super) process: Option<Process>,
     pub(super) socket: BoxSocket,
     pub(super) body: Body,
     /// The part of the body that was read together with the head.
@@ -190,12 +191,16 @@ impl<'a, M: 'static> Opener<'a, M> {
             client.failed();
         }
         checked?;
-        peer.announced(&announced_urls(&head.headers).unwrap_or_default());
+        let (process, mut contact) = (Process::of(&head.headers), peer.contact());
+        contact.announced(announced_urls(&head.headers).unwrap_or_default());
+        contact.found(self.url, process);
+        drop(contact);
         let HttpClient { socket, received, via, way, .. } = client;
         let body = if is_duplex { Body::chunked() } else { head.body("GET")? };
         let received = received.freeze();
         Ok(Connected {
             codec,
+            process,
             socket,
             body,
             received,

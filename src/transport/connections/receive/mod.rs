@@ -15,6 +15,7 @@ mod delivery;
 mod etcd_2;
 mod held_groups;
 mod held_proposals;
+mod pushed;
 mod read_threshold;
 mod reader;
 #[cfg(feature = "compression")]
@@ -22,4 +23,5 @@ mod unpacking;
 mod upgrade;
 
 pub(crate) use answers::Answers;
+pub(crate) use pushed::read_pushed;
 pub(crate) use reader::StreamReader;

@@ -18,16 +18,13 @@ use crate::transport::net::first::{First, first};
 use crate::transport::net::proxy::Way;
 use crate::transport::net::socket::grow_receive_buffer;
 use crate::transport::peer::Peer;
-use crate::transport::peer::failures::{Failures, is_refusal};
+use crate::transport::peer::contact::{Reporter, Role};
 use crate::transport::send::{Carriage, Encoder, StreamWriter};
-use crate::transport::{ConnectionError, Direction, Event, PeerUrl, StreamKind, TransportMessage};
-use rustc_hash::FxBuildHasher;
+use crate::transport::{ConnectionError, Event, PeerUrl, StreamKind, TransportMessage};
 use std::future::poll_fn;
-use std::hash::BuildHasher;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 /// How many bytes of appends the system receives while the reader's thread is blocked, for example in an fsync.
 ///
@@ -44,71 +41,40 @@ pub(crate) struct StreamReader<M> {
 impl<M: TransportMessage> StreamReader<M> {
     /// Dials, delivers messages and reconnects, until the task is aborted or the peer is closed.
     pub(crate) async fn run(self) {
-        let redial = self.context.config.redial;
-        let mut wait = Duration::ZERO;
-        let mut failures = Failures::default();
-        // Whether the last failure was reported without a warning.
-        let mut owes_warning = false;
-        // The address of the last stream, until the peer is reported as gone.
-        let mut last_url = None;
-        let codec = self.context.identity.codec(self.kind);
-        let mut upgrade = Upgrade::default();
-        let seed = (self.context.config.id, self.peer.id, self.kind);
-        let mut jitter = fastrand::Rng::with_seed(FxBuildHasher.hash_one(seed));
-        loop {
-            let url = self.peer.urls().current();
+        let Self { context, peer, kind } = &self;
+        let (codec, mut upgrade) = (context.identity.codec(*kind), Upgrade::default());
+        while !peer.is_closed() {
+            let (url, mut wakes) = {
+                let contact = peer.contact();
+                (contact.url(), contact.wakes())
+            };
             let connected = match &url {
                 Some(url) => {
-                    let connecting = connect(&self.context, &self.peer, codec, url, &mut upgrade);
-                    self.peer.while_at(url, connecting).await.and_then(|connected| connected)
+                    let connecting = connect(context, peer, codec, url, &mut upgrade);
+                    peer.while_at(url, connecting).await.and_then(|it| Ok((it?, url)))
                 }
                 None => Err(ConnectionError::NoUrl),
             };
             match connected {
-                Ok(stream) => {
-                    failures = Failures::default();
-                    let start = Instant::now();
-                    let is_direct = stream.is_direct;
-                    self.deliver_and_upgrade(stream, url.as_slice(), &mut upgrade).await;
-                    if self.peer.is_closed() {
-                        return;
-                    }
-                    if start.elapsed() >= redial.wait_max || self.peer.has_left(url.as_slice()) {
-                        wait = Duration::ZERO;
-                    }
-                    // Refused direct dials are normal for a peer behind a proxy.
-                    last_url = url.filter(|_| is_direct);
+                Ok((stream, url)) => {
+                    let (start, is_direct) = (Instant::now(), stream.is_direct);
+                    self.deliver_and_upgrade(stream, url, &mut upgrade).await;
+                    let mut contact = peer.contact();
+                    contact.dialed_ended(*kind, (url.clone(), is_direct), start.elapsed());
+                    wakes = contact.wakes();
                 }
-                Err(ConnectionError::Moved) => wait = Duration::ZERO,
+                Err(ConnectionError::Moved) => peer.contact().reset_pause(*kind),
                 Err(error) => {
-                    self.peer.failed(&error);
-                    if let Some(url) = &url {
-                        self.peer.urls().failed(url);
+                    let is_gone = peer.contact().stream_failed(*kind, url.as_ref(), &error);
+                    if is_gone {
+                        context.emit(&Event::Gone { peer: peer.id });
                     }
-                    if is_refusal(&error) && last_url == url && last_url.take().is_some() {
-                        self.context.emit(&Event::Gone { peer: self.peer.id });
-                    }
-                    // The peer may come back on the old network. It hears nothing from this member until a dial shows that.
-                    if is_refusal(&error) && self.peer.verdict.is_old() == Some(false) {
-                        wait = wait.min(redial.wait_min);
-                    }
-                    let event =
-                        Event::Failed { peer: self.peer.id, kind: self.kind, error: &error };
-                    let is_usual = self.context.is_usual(&event);
-                    if failures.is_new(url, &error) {
-                        self.context.emit(&event);
-                    } else if owes_warning && !is_usual {
-                        self.context.log(&event);
-                    }
-                    owes_warning = is_usual;
+                    let event = Event::Failed { peer: peer.id, kind: *kind, error: &error };
+                    context.report(peer, Reporter::Stream(*kind), url.as_ref(), &error, &event);
                 }
             }
-            if !wait.is_zero() {
-                let wait = wait.mul_f64(0.5 + 0.5 * jitter.f64());
-                // A new address ends the wait.
-                let _ = timeout(wait, self.peer.urls_updated()).await;
-            }
-            wait = wait.saturating_mul(2).clamp(redial.wait_min, redial.wait_max);
+            let pause = peer.contact().next_pause(*kind);
+            peer.pause(pause, wakes).await;
         }
     }
 
@@ -116,12 +82,12 @@ impl<M: TransportMessage> StreamReader<M> {
     async fn deliver_and_upgrade(
         &self,
         mut stream: Connected,
-        at: &[PeerUrl],
+        at: &PeerUrl,
         upgrade: &mut Upgrade,
     ) {
-        if let (true, [url]) = (stream.may_upgrade, at) {
+        if stream.may_upgrade {
             let codec = stream.codec;
-            let open_duplex = || connect_duplex(&self.context, &self.peer, codec, url);
+            let open_duplex = || connect_duplex(&self.context, &self.peer, codec, at);
             match Box::pin(upgrade.retry_during(self.deliver(stream, at), open_duplex)).await {
                 Some(duplex) => stream = duplex,
                 None => return,
@@ -136,14 +102,15 @@ impl<M: TransportMessage> StreamReader<M> {
     }
 
     /// Delivers the messages of an open stream until it ends, or the peer leaves the address `at`.
-    async fn deliver(&self, stream: Connected, at: &[PeerUrl]) {
+    async fn deliver(&self, stream: Connected, at: &PeerUrl) {
         let Self { context, peer, kind } = self;
         let (connection, _open) = peer.counters(*kind).open_incoming();
         // This is dropped after `open`, so the lost answers are reported after the end of the stream.
         let _losses = stream.is_duplex.then(|| LostAnswers(self));
-        let mut open = OpenStream::new(context, peer, *kind, Direction::Incoming, connection);
+        let mut open = OpenStream::new(context, peer, *kind, Role::Dialed, connection);
         #[cfg(feature = "etcd-2")]
         let codec = stream.codec;
+        let process = stream.process;
         let (way, received) = (stream.way.clone(), peer.counters(*kind).received_count());
         let proxy = way.as_ref().filter(|_| !stream.is_direct);
         let delivery = async {
@@ -156,7 +123,11 @@ impl<M: TransportMessage> StreamReader<M> {
         };
         #[cfg(feature = "etcd-2")]
         let delivery = etcd_2::deliver(peer, codec, delivery);
-        let moved = |peer: &Peer| peer.has_left(at).then_some(ConnectionError::Moved);
+        let moved = |peer: &Peer| {
+            let contact = peer.contact();
+            (contact.has_left(at) || contact.is_superseded(process))
+                .then_some(ConnectionError::Moved)
+        };
         let (Ok(error) | Err(error)) = peer.unless(moved, delivery).await;
         // A proxy may pass the head of a stream on, and then hold its body back or close it.
         let was_useless = proxy.is_some() && peer.counters(*kind).received_count() == received;

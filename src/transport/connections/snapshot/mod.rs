@@ -138,7 +138,7 @@ impl SnapshotRequest {
                 Ok(bytes) => {
                     peer.snapshots_sent.add_bytes(*bytes);
                     transfer.succeeded();
-                    peer.status.responded();
+                    peer.contact().responded(Instant::now());
                     report.is_written = true;
                 }
                 Err(error) => {
@@ -167,7 +167,7 @@ async fn send<M: TransportMessage>(
 ) -> Result<u64, ConnectionError> {
     let Target { context, peer, .. } = *target;
     let (url, opened) = loop {
-        let url = peer.urls().current().ok_or(ConnectionError::NoUrl)?;
+        let url = peer.contact().url().ok_or(ConnectionError::NoUrl)?;
         let is_built = !matches!(body.source, Source::Later(_));
         let opening = async {
             match context.config.snapshot_limits.sends_parts {
@@ -198,7 +198,7 @@ async fn send<M: TransportMessage>(
         }
         peer.until_moved(&url, whole::send(target, &url, envelope, body)).await?
     };
-    result.await.inspect_err(|_| peer.urls().failed(&url))
+    result.await.inspect_err(|_| peer.contact().skip(&url))
 }
 
 /// Runs `work`. Stops early if the snapshot is canceled, the peer is removed, the transport stops, or `cut_peer` is called.

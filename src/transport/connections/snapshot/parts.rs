@@ -77,7 +77,7 @@ pub(super) async fn open<M: TransportMessage>(
 /// Tells the peer that no more parts follow. If that fails, the peer gives up by itself.
 pub(super) async fn cancel<M: TransportMessage>(target: &Target<'_, M>, id: u64) {
     let Target { context, peer, group } = *target;
-    let Some(url) = peer.urls().current() else { return };
+    let Some(url) = peer.contact().url() else { return };
     let (config, head) = (&context.config, PartHead { id, ..PartHead::default() });
     let request = part_head(&context.identity, PartKind::Cancel, head, 0, (peer.id, group), &url);
     if let Ok(mut client) = HttpClient::dial(context, peer, &url).await {
@@ -129,9 +129,9 @@ pub(super) async fn send<M: TransportMessage>(
         if broken_since.elapsed() >= context.config.timeouts.resume {
             return Err(error);
         }
-        peer.urls().failed(&url);
+        peer.contact().skip(&url);
         sleep(context.config.redial.wait_min).await;
-        url = peer.urls().current().ok_or(ConnectionError::NoUrl)?;
+        url = peer.contact().url().ok_or(ConnectionError::NoUrl)?;
         client = peer.while_at(&url, HttpClient::dial(context, peer, &url)).await.and_then(|it| it);
     }
 }

@@ -2,8 +2,11 @@
 //!
 //! `route.rs` decides whether a connection goes to a peer or to its proxy.
 
-use crate::transport::{BoxSocket, ConnectionError, Dial, PeerUrl};
-use std::io::{self, ErrorKind};
+use crate::transport::net::names::{Name, Names};
+use crate::transport::net::socket::late;
+use crate::transport::{BoxSocket, Dial, PeerUrl};
+use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -15,6 +18,7 @@ const RESPONSE_TIME: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 pub struct Dialer {
     dial: Arc<dyn Dial>,
+    pub(crate) names: Names,
     /// How long each step may take, except for a TLS handshake.
     pub(super) timeout: Duration,
     #[cfg(feature = "tls-no-provider")]
@@ -27,6 +31,7 @@ impl Dialer {
     pub fn new(dial: Arc<dyn Dial>, timeout: Duration) -> Self {
         Self {
             dial,
+            names: Names::default(),
             timeout,
             #[cfg(feature = "tls-no-provider")]
             tls: None,
@@ -46,7 +51,21 @@ impl Dialer {
     ///
     /// The dial fails, or takes too long.
     pub async fn direct(&self, url: &PeerUrl) -> io::Result<BoxSocket> {
-        self.in_time(url.is_tls(), self.dial.dial(url)).await
+        Ok(self.locate(url).await?.0)
+    }
+
+    /// Does the same. If `url` has a host name, it also returns the address that was reached.
+    pub(crate) async fn locate(
+        &self,
+        url: &PeerUrl,
+    ) -> io::Result<(BoxSocket, Option<(Name, SocketAddr)>)> {
+        let Some(lookup) = self.dial.resolve(url) else {
+            return Ok((self.in_time(url.is_tls(), self.dial.dial(url)).await?, None));
+        };
+        let name = self.names.of(url);
+        let dial = |address| self.in_time(url.is_tls(), self.dial.dial_at(url, address));
+        let (socket, address) = Box::pin(name.connect(lookup, dial)).await?;
+        Ok((socket, Some((name, address))))
     }
 
     /// Returns a dialer for the steps that wait for a response.
@@ -54,7 +73,7 @@ impl Dialer {
         Self { timeout: self.timeout.max(RESPONSE_TIME), ..self.clone() }
     }
 
-    /// Runs a step of a dial. If it is late, the error contains [`ConnectionError::DialTimeout`].
+    /// Runs a step of a dial.
     #[cfg_attr(not(feature = "tls-no-provider"), expect(unused_variables, reason = "no TLS"))]
     pub(super) async fn in_time<T>(
         &self,
@@ -67,7 +86,6 @@ impl Dialer {
             Some(tls) => within.saturating_add(tls.config().handshake_timeout),
             None => within,
         };
-        let late = |_| io::Error::new(ErrorKind::TimedOut, ConnectionError::DialTimeout(within));
-        timeout(within, step).await.map_err(late)?
+        timeout(within, step).await.map_err(|_| late(within))?
     }
 }

@@ -88,6 +88,11 @@ pub(crate) fn config_with(id: u64, set: impl FnOnce(&mut TransportConfig)) -> Tr
     config
 }
 
+/// Gives a member an address, and a dialect that only raftwire speaks.
+pub(crate) fn own_dialect(config: &mut TransportConfig, host: &str) {
+    (config.has_groups, config.is_duplex, config.urls) = (true, true, vec![url(host)]);
+}
+
 pub(crate) fn pool(budget_bytes: usize) -> Pool {
     let mut config = PoolConfig::default();
     config.budget_bytes = budget_bytes;

@@ -1,0 +1,73 @@
+//! Nodes that restart, leave and return, with openraft's default settings.
+
+use super::cluster::{Node, WAIT};
+use super::simulated::{MS, cluster, distant, host, start};
+use crate::adapter::{GroupId, Serde, member_of};
+use crate::store::Store;
+use openraft::{BasicNode, ChangeMembers, Config, ServerState};
+use raftwire::transport::QueueLimits;
+use raftwire_testkit::links::Links;
+use tokio::runtime::Handle;
+use tokio::time::sleep;
+
+#[tokio::test(start_paused = true)]
+async fn the_restart_of_a_follower_causes_no_election() {
+    let links = distant(2 * MS);
+    let mut nodes = cluster(&links, 3, Serde).await;
+    let term = nodes[0].term().await;
+    for round in 0..10 {
+        nodes[2].stop().await;
+        sleep((2500 + 130 * round) * MS).await;
+        let (host, log) = (host(&links, 3, QueueLimits::default()), nodes[2].log.clone());
+        let network = host.network_with(GroupId(0), Serde);
+        nodes[2] = Node::on(3, &host, network, Config::default(), log, Store::default()).await;
+        sleep(1000 * MS).await;
+        assert_eq!(nodes[2].term().await, term, "{round}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_membership_lifts_a_ban() {
+    let links = distant(2 * MS);
+    let (nodes, learner) =
+        (cluster(&links, 2, Serde).await, start(&links, 3, Config::default()).await);
+    nodes[0].add_learner(3).await;
+    nodes[0].change(ChangeMembers::RemoveVoters([2].into())).await;
+    learner.applied(nodes[0].put("color", "blue").await).await;
+    nodes[1].stop().await;
+    for node in [&nodes[0], &learner] {
+        node.host.transport().remove_peer(member_of(&2));
+    }
+    let again = start(&links, 2, Config::default()).await;
+    let address = BasicNode::new(Links::address(2));
+    nodes[0].change(ChangeMembers::AddVoters([(2, address)].into())).await;
+    nodes[0].change(ChangeMembers::ReplaceAllVoters([2].into())).await;
+    sleep(1000 * MS).await;
+    nodes[0].stop().await;
+    again.raft.wait(WAIT).state(ServerState::Leader, "an election").await.unwrap();
+    learner.applied(again.put("color", "red").await).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_that_have_left_are_forgotten() {
+    let links = distant(2 * MS);
+    let nodes = cluster(&links, 2, Serde).await;
+    nodes[1].put("shape", "round").await;
+    sleep(10_000 * MS).await;
+    let tasks = || Handle::current().metrics().num_alive_tasks();
+    let before = tasks();
+    for id in 3..8 {
+        let guest = start(&links, id, Config::default()).await;
+        guest.applied(nodes[0].add_learner(id).await).await;
+        if id % 2 == 0 {
+            nodes[0].change(ChangeMembers::AddVoterIds([id].into())).await;
+            nodes[0].change(ChangeMembers::RemoveVoters([id].into())).await;
+        } else {
+            nodes[0].change(ChangeMembers::RemoveNodes([id].into())).await;
+        }
+        guest.stop().await;
+    }
+    sleep(11_000 * MS).await;
+    assert_eq!(nodes.iter().map(|it| it.host.transport().stats().len()).sum::<usize>(), 2);
+    assert!(tasks() <= before + 5, "{} tasks, and {before} before", tasks());
+}

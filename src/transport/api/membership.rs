@@ -1,0 +1,209 @@
+//! The methods with which the embedder says who the other members are.
+//!
+//! `peer/contact` has the states that they change.
+
+use super::tasks::{Phase, TaskState, Tasks};
+use crate::MemberId;
+use crate::transport::peer::Peer;
+use crate::transport::peer::contact::{Membership, Naming, Standing};
+use crate::transport::peer::peers::Peers;
+use crate::transport::send::Close;
+use crate::transport::{PeerUrl, Transport, TransportError, TransportMessage};
+use std::sync::{Arc, MutexGuard, Weak};
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// How often the transport looks for members to forget.
+const CHECK_PERIOD: Duration = Duration::from_secs(5);
+
+/// So many checks make the minute after which a member counts as unused.
+const CHECKS_PER_USE: u64 = 12;
+
+impl<M: TransportMessage> Transport<M> {
+    /// Adds a peer: the transport dials it and accepts its streams.
+    ///
+    /// If the transport runs and `urls` is not empty, [`send`](Self::send) accepts messages for a new peer at once.
+    ///
+    /// A member that was removed can be added again. Adding an existing peer changes nothing. Use
+    /// [`update_peer`](Self::update_peer) to change its addresses.
+    ///
+    /// # Errors
+    ///
+    /// Fails if `peer` is this member or 0, if a URL is [refused](crate::transport::Cleartext), or if the transport was stopped.
+    pub fn add_peer(&self, peer: MemberId, urls: &[PeerUrl]) -> Result<(), TransportError> {
+        self.add(peer, Naming::Peer, urls)
+    }
+
+    /// Adds a remote: a member that is not a peer yet. The transport dials no streams from it, and sends it
+    /// messages as requests of their own. With groups or raft-rs's dialect, the remote may open streams to receive them.
+    ///
+    /// Use this while this member joins a cluster, for the members that it has not learned of from its log. A
+    /// remote becomes a peer with [`add_peer`](Self::add_peer), and ends with
+    /// [`remove_peer`](Self::remove_peer). Adding a peer as a remote changes nothing.
+    ///
+    /// The transport also adds the senders of requests that it does not know, so that raft can answer them. It
+    /// removes these again if they are not used for a minute or two.
+    ///
+    /// # Errors
+    ///
+    /// Fails if `remote` is this member or 0, if a URL is [refused](crate::transport::Cleartext), or if the transport was stopped.
+    pub fn add_remote(&self, remote: MemberId, urls: &[PeerUrl]) -> Result<(), TransportError> {
+        self.add(remote, Naming::Remote, urls)
+    }
+
+    /// Makes a peer of a member that the transport knows only from its requests, with the addresses in them.
+    ///
+    /// Use this for a member that raft has accepted as its leader before it knows the cluster. Nothing changes if the
+    /// member is a peer. Unless you name it later, it is forgotten after 5 s of silence, or a minute or two without a message for it.
+    ///
+    /// # Errors
+    ///
+    /// Fails if there is no such peer or remote, or if the transport was stopped.
+    pub fn adopt_remote(&self, remote: MemberId) -> Result<(), TransportError> {
+        let standing = self.peers.standing(remote).ok_or(TransportError::UnknownPeer)?;
+        if standing.is_peer() {
+            return Ok(());
+        }
+        let urls = self.peers.receiver(remote).ok_or(TransportError::UnknownPeer)?.contact().urls();
+        if urls.is_empty() && standing == Standing::Learned {
+            return Err(TransportError::UnknownPeer);
+        }
+        self.add(remote, Naming::Adopted, &urls)
+    }
+
+    fn add(&self, id: MemberId, naming: Naming, urls: &[PeerUrl]) -> Result<(), TransportError> {
+        self.config.check_urls(id, urls)?;
+        if id == self.config.id || id.0 == 0 {
+            return Err(TransportError::InvalidPeer);
+        }
+        let mut state = self.tasks.state();
+        let is_started = match state.phase {
+            Phase::New => false,
+            Phase::Started { .. } => true,
+            Phase::Stopped => return Err(TransportError::Stopped),
+        };
+        match self.peers.add(id, naming, urls, &self.config) {
+            _ if !is_started => Ok(()),
+            (peer, true) => state.spawn_peer(&peer),
+            (peer, false) => state.spawn_pipeline(&peer),
+        }
+    }
+
+    /// Changes the addresses of a peer. Open streams stay open, as in etcd, where a member moves after the change.
+    ///
+    /// Posted messages and snapshots that have begun still go to the old address. Open calls fail. Everything else goes
+    /// to the new addresses at once.
+    ///
+    /// # Errors
+    ///
+    /// Fails if there is no such peer, or if a URL is [refused](crate::transport::Cleartext).
+    pub fn update_peer(&self, peer: MemberId, urls: &[PeerUrl]) -> Result<(), TransportError> {
+        self.config.check_urls(peer, urls)?;
+        self.peers.rename_peer(peer).ok_or(TransportError::UnknownPeer)?.contact().set_urls(urls);
+        Ok(())
+    }
+
+    /// Adds a peer, or moves it if its addresses differ.
+    ///
+    /// Unlike [`update_peer`](Self::update_peer), this also ends the streams with the old address. If a process
+    /// still runs there and [announces](TransportConfig::urls) that address, it gets no new stream while another
+    /// one answers at the new address.
+    ///
+    /// # Errors
+    ///
+    /// As [`add_peer`](Self::add_peer).
+    pub fn set_peer(&self, peer: MemberId, urls: &[PeerUrl]) -> Result<(), TransportError> {
+        self.config.check_urls(peer, urls)?;
+        let Some(known) = self.peers.rename_peer(peer) else { return self.add_peer(peer, urls) };
+        known.contact().move_to(urls);
+        Ok(())
+    }
+
+    /// Ends all streams with `member`, and forgets it. Unlike [`remove_peer`](Self::remove_peer), this is no ban, and lifts one.
+    ///
+    /// Use this if the member may be added again. Until then the transport treats it like any member that it does not know.
+    pub fn forget_peer(&self, member: MemberId) {
+        let state = self.tasks.state();
+        end(state, self.peers.remove(member, false));
+    }
+
+    /// Ends all streams with `member`, and bans it, because it was removed from the cluster for good.
+    ///
+    /// When the member dials again, it receives `410 Gone` and so learns that it was removed. `member` need not
+    /// be a peer: after a restart, call this for all members that were removed earlier.
+    pub fn remove_peer(&self, member: MemberId) {
+        let state = self.tasks.state();
+        end(state, self.peers.remove(member, true));
+    }
+
+    /// Ends all streams with all peers and remotes, and forgets them.
+    ///
+    /// Use this before you add the members of a snapshot. The members do not count as removed from the cluster:
+    /// in etcd's dialects they get `404 Not Found` until you add them again.
+    pub fn remove_all_peers(&self) {
+        let state = self.tasks.state();
+        end(state, self.peers.remove_all());
+    }
+
+    /// Says whether a membership names `member`. If none does, the transport forgets it once it is silent or unused.
+    ///
+    /// It does not do so at once, because a leader that removes itself needs answers until that change is committed.
+    #[doc(hidden)]
+    pub fn set_named(&self, member: MemberId, is_named: bool) {
+        match is_named {
+            true => drop(self.peers.rename_peer(member)),
+            false => self.peers.rename(member, Naming::Released),
+        }
+    }
+
+    /// Returns whether `member` is banned by [`remove_peer`](Self::remove_peer).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_banned(&self, member: MemberId) -> bool {
+        self.peers.membership(member) == Membership::Removed
+    }
+
+    /// Drops all messages from and to `peer`, to simulate a broken network in tests.
+    ///
+    /// The peer and this member notice nothing: [`send`](Self::send) succeeds, requests are answered, and
+    /// streams stay open. Only snapshots and [calls](Self::call) fail. Does nothing if there is no such peer or remote.
+    pub fn cut_peer(&self, peer: MemberId) {
+        self.peers.receiver(peer).inspect(|peer| peer.set_cut(true));
+    }
+
+    /// Ends the effect of [`cut_peer`](Self::cut_peer) and [`pause`](Self::pause) for one peer.
+    pub fn mend_peer(&self, peer: MemberId) {
+        self.peers.receiver(peer).inspect(|peer| peer.set_cut(false));
+    }
+
+    /// [Cuts](Self::cut_peer) all present peers and remotes.
+    pub fn pause(&self) {
+        self.peers.receivers().iter().for_each(|peer| peer.set_cut(true));
+    }
+
+    /// [Mends](Self::mend_peer) all peers and remotes.
+    pub fn resume(&self) {
+        self.peers.receivers().iter().for_each(|peer| peer.set_cut(false));
+    }
+}
+
+/// Ends the tasks and streams of members that are no longer known.
+///
+/// The caller has removed them under the same lock, so that `add_peer` cannot come in between.
+fn end<M>(mut state: MutexGuard<'_, TaskState<M>>, peers: impl IntoIterator<Item = Arc<Peer>>) {
+    let peers = Vec::from_iter(peers);
+    let dialers = peers.iter().filter_map(|peer| state.readers.remove(&peer.id));
+    dialers.flatten().for_each(|task| task.abort());
+    drop(state);
+    peers.iter().for_each(|peer| peer.close(Close::AtOnce));
+}
+
+/// Forgets the learned remotes and unnamed peers whose time is over.
+pub(super) async fn forget_expired<M>(peers: Arc<Peers>, tasks: Weak<Tasks<M>>) {
+    for check in 1.. {
+        sleep(CHECK_PERIOD).await;
+        let Some(tasks) = tasks.upgrade() else { return };
+        let state = tasks.state();
+        end(state, peers.expire(check % CHECKS_PER_USE == 0));
+    }
+}

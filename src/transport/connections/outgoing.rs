@@ -1,0 +1,58 @@
+//! Runs a stream to a peer, on a connection that either side has dialed.
+
+use super::context::{OpenStream, TaskContext};
+use super::receive::Answers;
+use crate::buf::Pool;
+use crate::transport::net::socket::limit_unsent;
+use crate::transport::peer::Peer;
+use crate::transport::peer::contact::{Claim, Role};
+use crate::transport::protocol::stream_codec::StreamCodec;
+use crate::transport::send::{Carriage, Encoder, StreamWriter};
+use crate::transport::{BoxSocket, Event, StreamKind, TransportMessage};
+
+/// A stream on which both sides have agreed.
+pub(super) struct Outgoing {
+    pub(super) codec: StreamCodec,
+    pub(super) carriage: Carriage,
+    pub(super) is_packed: bool,
+    /// The memory for the answers on a duplex connection.
+    pub(super) answers: Option<Pool>,
+    pub(super) reader: Claim,
+    /// Whether the reader is raftwire, and not etcd.
+    pub(super) is_raftwire: bool,
+}
+
+impl Outgoing {
+    /// Replaces the open stream of this kind, and writes until the connection ends.
+    pub(super) async fn write<M: TransportMessage>(
+        self,
+        context: &TaskContext<M>,
+        peer: &Peer,
+        socket: BoxSocket,
+    ) {
+        let (kind, config) = (self.codec.kind(), &context.config);
+        if let (StreamKind::Message, Some(bytes)) = (kind, config.socket.unsent_bytes) {
+            limit_unsent(&socket, bytes);
+        }
+        let on_written = |messages| context.emit(&Event::Written { peer: peer.id, kind, messages });
+        peer.contact().set_reader(kind, self.reader);
+        let writer = StreamWriter::attach(
+            &socket,
+            peer.queue(kind),
+            Encoder::stream(self.codec, config.codec.clone()),
+            peer.counters(kind),
+            &config.timeouts,
+            self.carriage,
+            self.is_packed,
+            &on_written,
+            &peer.receipts,
+        );
+        let Some(writer) = writer.map(|it| it.of_stream(kind, self.is_raftwire)) else { return };
+        let mut open = OpenStream::new(context, peer, kind, Role::Outgoing, writer.number());
+        // The writer counts its unwritten messages as lost when it is dropped, and `open` then reports them. So
+        // declare the writer last, to drop it first.
+        let (mut socket, mut writer) = (socket, writer);
+        let mut answers = Answers::new(context, peer, self.answers);
+        open.error = writer.run(&mut socket, |socket, cx| answers.poll(socket, cx)).await;
+    }
+}

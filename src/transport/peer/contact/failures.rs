@@ -1,0 +1,114 @@
+//! Remembers the failures of an outage, so that each cause gets one event from each task, and one warning in all.
+
+use crate::transport::report::event::Loudness;
+use crate::transport::{ConnectionError, PeerUrl, StreamKind};
+use std::io::ErrorKind;
+use std::mem::{Discriminant, discriminant};
+
+/// How many failures are remembered. The oldest ones belong to addresses that the peer no longer has.
+const FAILURES_MAX: usize = 256;
+
+/// The task that has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reporter {
+    Stream(StreamKind),
+    /// The lane of the pipeline with this number.
+    Lane(u8),
+    Probe,
+}
+
+/// How to report a failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Report {
+    /// Whether the task has not reported this cause yet.
+    pub(crate) is_new: bool,
+    pub(crate) loudness: Loudness,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Failures(Vec<Failure>);
+
+#[derive(Debug)]
+struct Failure {
+    reporter: Reporter,
+    cause: (Option<PeerUrl>, Kind),
+    has_warned: bool,
+}
+
+/// The kind of an error, and that of its cause. All ways to refuse a connection are `None`.
+type Kind = Option<(Discriminant<ConnectionError>, Option<ErrorKind>)>;
+
+fn kind(error: &ConnectionError) -> Kind {
+    let cause = match error {
+        ConnectionError::Dial(cause) | ConnectionError::Io(cause) => Some(cause.kind()),
+        _ => None,
+    };
+    (!is_refusal(error)).then(|| (discriminant(error), cause))
+}
+
+impl Failures {
+    /// `has_dialed` says that a stream is open which this member has dialed.
+    pub(super) fn record(
+        &mut self,
+        reporter: Reporter,
+        url: Option<&PeerUrl>,
+        error: &ConnectionError,
+        is_usual: bool,
+        has_dialed: bool,
+    ) -> Report {
+        let cause = (url.cloned(), kind(error));
+        let is_stream = |reporter| matches!(reporter, Reporter::Stream(_));
+        // While the streams fail too, their readers give the warning.
+        let is_left_to_readers =
+            !is_stream(reporter) && !has_dialed && self.0.iter().any(|it| is_stream(it.reporter));
+        let loudness = match () {
+            () if is_usual => Loudness::Usual,
+            () if is_left_to_readers => Loudness::Echo,
+            () if self.0.iter().any(|it| it.has_warned && it.cause == cause) => Loudness::Echo,
+            () => Loudness::Warning,
+        };
+        let has_warned = loudness == Loudness::Warning;
+        let known = self.0.iter_mut().find(|it| it.reporter == reporter && it.cause == cause);
+        let is_new = known.map(|known| known.has_warned |= has_warned).is_none();
+        if is_new {
+            self.0.drain(..self.0.len().saturating_sub(FAILURES_MAX));
+            self.0.push(Failure { reporter, cause, has_warned });
+        }
+        Report { is_new, loudness }
+    }
+
+    /// Ends the outage of `reporter`. A new stream also ends that of the lanes, which are then idle.
+    pub(super) fn forget(&mut self, reporter: Reporter) {
+        let ends_lanes = matches!(reporter, Reporter::Stream(_));
+        let is_lane = |it: &Failure| matches!(it.reporter, Reporter::Lane(_));
+        self.0.retain(|it| it.reporter != reporter && !(ends_lanes && is_lane(it)));
+    }
+}
+
+/// Returns whether a dial has failed as it does where no process listens.
+///
+/// The kernel may close the listener of a dying process last. It then accepts the connection and resets it. A proxy
+/// without a backend does the same.
+pub(super) fn is_refusal(error: &ConnectionError) -> bool {
+    use ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset, UnexpectedEof};
+    match error {
+        ConnectionError::Dial(cause) | ConnectionError::Io(cause) => {
+            matches!(cause.kind(), ConnectionRefused | ConnectionReset | BrokenPipe | UnexpectedEof)
+        }
+        other => matches!(other, ConnectionError::HeadTruncated),
+    }
+}
+
+/// Returns whether a peer causes this error while it starts.
+pub(super) fn is_usual_at_start(error: &ConnectionError) -> bool {
+    use ConnectionError::{Dial, DialTimeout, HeadTruncated, Io, Status, UnknownMember};
+    match error {
+        // A fault of TLS does not go away by itself.
+        Dial(cause) | Io(cause) => {
+            !matches!(cause.kind(), ErrorKind::InvalidData | ErrorKind::Unsupported)
+        }
+        // etcd listens before it answers, and answers before it has applied the addition of this member.
+        DialTimeout(_) | HeadTruncated | Status(503, _) | UnknownMember => true,
+        _ => false,
+    }
+}

@@ -1,0 +1,480 @@
+//! All that this member believes about one other member. Sans-IO: no socket, no lock, and the time is an argument.
+//!
+//! The embedder names the member and its addresses. The tasks in `connections` report what their dials and streams find.
+//! They ask here where and when to dial, and whom to admit.
+//!
+//! | state | means | is dialed | may open streams | ends when |
+//! |---|---|---|---|---|
+//! | forgotten | there is no `Contact` | never | no | the embedder names it, or its request makes it *learned* |
+//! | learned | only its requests are known | to send to it | only in raftwire's dialects | it is unused for a minute: forgotten |
+//! | remote | the embedder has named its address | to send to it | only in raftwire's dialects | the embedder says so |
+//! | peer | the embedder has added it | always | yes | the embedder says so |
+//! | unnamed | a peer that no membership names | always | yes | it is silent for 5 s, or unused for a minute: forgotten |
+//! | banned | the embedder has removed it | never | no, it gets 410 | the embedder adds or forgets it |
+//!
+//! In each state but the first and the last, the member also has:
+//!
+//! | part | answers | file |
+//! |---|---|---|
+//! | addresses | where to dial, and which addresses it has left | `addresses.rs` |
+//! | an occupant | which process answers at its address | `occupant.rs` |
+//! | a verdict | whether it still runs the old network | `verdict.rs` |
+//! | pauses | when to dial again | `pauses.rs` |
+//! | failures | what is reported already | `failures.rs` |
+//!
+//! Three rules connect the parts:
+//!
+//! - The named address is the truth. A process that is no longer behind it displaces nobody.
+//! - A sign of life ends the pauses between dials.
+//! - An open stream outweighs a failed dial: the member stays active, and does not count as old.
+
+mod addresses;
+mod failures;
+mod occupant;
+mod pauses;
+mod standing;
+#[cfg(test)]
+mod tests;
+mod verdict;
+
+pub(crate) use failures::{Report, Reporter};
+pub(crate) use occupant::Claim;
+pub(crate) use standing::{Naming, Standing, Usage};
+pub(crate) use verdict::Finding;
+
+use crate::MemberId;
+use crate::transport::net::proxy::Unreached;
+use crate::transport::protocol::identity::Process;
+use crate::transport::{ConnectionError, Direction, PeerUrl, Redial, StreamKind};
+use addresses::Addresses;
+use failures::{Failures, is_refusal};
+use occupant::Occupant;
+use pauses::Pauses;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+use tokio::time::Instant;
+use verdict::Verdict;
+
+/// For how long a new peer may be starting. Members seldom start at the same moment.
+const START_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// The answer to a member that asks for a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Membership {
+    Peer,
+    /// A peer whose streams are open to its own address, while the request comes from an unknown one.
+    ConnectedElsewhere,
+    /// Another process than the one behind the peer's address.
+    Moved,
+    Removed,
+    Unknown,
+}
+
+/// The direction of a stream, and who has dialed its connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// From the peer, on a connection that this member has dialed.
+    Dialed,
+    /// From the peer, on a connection that the peer has dialed.
+    Pushed,
+    Outgoing,
+}
+
+impl Role {
+    pub(crate) const fn direction(self) -> Direction {
+        if matches!(self, Self::Outgoing) { Direction::Outgoing } else { Direction::Incoming }
+    }
+}
+
+/// What the owner of a [`Contact`] must do after a change.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Effects {
+    /// Wake the tasks that wait for a change.
+    pub(crate) has_changed: bool,
+    pub(crate) has_new_verdict: bool,
+    /// End these outgoing streams, because the wrong process reads them.
+    pub(crate) ends_moved: [bool; 2],
+    /// End the outgoing streams, because the peer has been silent for this long.
+    pub(crate) silence: Option<Duration>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Contact {
+    added: Instant,
+    addresses: Addresses,
+    occupant: Occupant,
+    verdict: Verdict,
+    pauses: Pauses,
+    failures: Failures,
+    /// The number of open streams of each [`Role`] and kind.
+    open: [[usize; 2]; 3],
+    /// The number of streams of each [`Role`] and kind that have ever opened.
+    opened: [[u64; 2]; 3],
+    /// Who has opened each outgoing stream last.
+    readers: [Claim; 2],
+    /// The address of the last dialed stream of each kind, until the peer is reported as gone.
+    last_urls: [Option<PeerUrl>; 2],
+    /// A stream from the peer has opened, so its silence would be news.
+    was_heard: bool,
+    active_since: Option<Instant>,
+    disconnections: u64,
+    effects: Effects,
+}
+
+/// What the embedder says.
+impl Contact {
+    /// The ids of both members seed the pauses, so that a simulation repeats exactly.
+    pub(crate) fn new(ids: [MemberId; 2], urls: &[PeerUrl], redial: Redial, now: Instant) -> Self {
+        Self {
+            added: now,
+            addresses: Addresses::new(urls),
+            occupant: Occupant::default(),
+            verdict: Verdict::default(),
+            pauses: Pauses::new(ids, redial),
+            failures: Failures::default(),
+            open: Default::default(),
+            opened: Default::default(),
+            readers: Default::default(),
+            last_urls: Default::default(),
+            was_heard: false,
+            active_since: None,
+            disconnections: 0,
+            effects: Effects::default(),
+        }
+    }
+
+    /// Changes the addresses. Open streams stay open.
+    pub(crate) fn set_urls(&mut self, urls: &[PeerUrl]) {
+        if self.addresses.set(urls) {
+            self.pauses.end();
+            self.effects.has_changed = true;
+        }
+    }
+
+    /// Changes the addresses, and ends the streams with the old ones.
+    pub(crate) fn move_to(&mut self, urls: &[PeerUrl]) {
+        let old = self.urls();
+        // A peer without an address has not moved. It can still dial.
+        if !urls.is_empty() && !old.is_empty() && !self.addresses.are(urls) {
+            self.effects.ends_moved = [!old.iter().any(|url| urls.contains(url)); 2];
+            self.addresses.add_former(old);
+        }
+        self.set_urls(urls);
+    }
+
+    /// Records the addresses that the member had when it was banned.
+    pub(crate) fn add_former_urls(&mut self, urls: Vec<PeerUrl>) {
+        self.addresses.add_former(urls);
+    }
+
+    /// Returns what to do about the changes since the last call.
+    pub(crate) fn take_effects(&mut self) -> Effects {
+        std::mem::take(&mut self.effects)
+    }
+}
+
+/// What the dials of this member find.
+impl Contact {
+    /// Records the current addresses of the name in `url`, and the one that has accepted a connection.
+    pub(crate) fn resolved(&mut self, url: &PeerUrl, all: &[SocketAddr], reached: Option<IpAddr>) {
+        if self.addresses.resolved(url, all, reached) && self.count(Role::Dialed) > 0 {
+            self.effects.has_changed |= self.occupant.doubt();
+        }
+    }
+
+    /// Records the process that has answered at `url`. It replaces the one before.
+    pub(crate) fn found(&mut self, url: &PeerUrl, process: Option<Process>) {
+        if self.addresses.contains(url) && self.occupant.found(url, process) {
+            self.effects.ends_moved = self.readers.each_ref().map(|it| it.process != process);
+            self.effects.has_changed = true;
+        }
+    }
+
+    /// Records what the process at a current address announces. Behind a proxy, that may be a former address.
+    pub(crate) fn announced(&mut self, urls: Vec<PeerUrl>) {
+        self.addresses.announced(urls);
+    }
+
+    /// Records which kind of server a dial has found.
+    pub(crate) fn judge(&mut self, finding: Finding, now: Instant) {
+        let finding = if self.has_streams() { Finding::Raftwire } else { finding };
+        self.effects.has_new_verdict |= self.verdict.record(finding, now);
+    }
+
+    /// Records that the peer has accepted a request.
+    pub(crate) fn responded(&mut self, now: Instant) {
+        self.active_since.get_or_insert(now);
+        self.effects.has_changed |= self.pauses.heard(None, false, now);
+    }
+
+    /// Switches to the next address if `url` is the current one.
+    pub(crate) fn skip(&mut self, url: &PeerUrl) {
+        self.addresses.skip(url);
+    }
+
+    /// Records that the peer could not be reached. It becomes inactive if no other connection works.
+    ///
+    /// The socket of an idle stream accepts heartbeats for long after the peer is gone. So silence ends the outgoing
+    /// streams, but only once. Otherwise a peer that can only dial would lose its streams again and again.
+    pub(crate) fn unreached(&mut self, error: &ConnectionError) {
+        let silence = silence(error);
+        let hears = self.count(Role::Dialed) + self.count(Role::Pushed) > 0;
+        let works = hears || (self.count(Role::Outgoing) > 0 && silence.is_none());
+        if !works && self.active_since.take().is_some() {
+            self.disconnections += 1;
+        }
+        self.effects.silence = silence.filter(|_| !hears && std::mem::take(&mut self.was_heard));
+    }
+
+    /// Records that a stream could not be opened. Returns whether the process of the peer has just ended.
+    pub(crate) fn stream_failed(
+        &mut self,
+        kind: StreamKind,
+        url: Option<&PeerUrl>,
+        error: &ConnectionError,
+    ) -> bool {
+        self.unreached(error);
+        url.inspect(|url| self.skip(url));
+        // The peer may come back on the old network. It hears nothing from this member until a dial shows that.
+        if is_refusal(error) && self.is_old() == Some(false) && !self.has_streams() {
+            self.pauses.shorten(kind);
+        }
+        let last = &mut self.last_urls[kind as usize];
+        is_refusal(error) && last.take_if(|last| Some(&*last) == url).is_some()
+    }
+
+    /// Records the end of a stream that was dialed at `url`, without a proxy if `is_direct`.
+    pub(crate) fn dialed_ended(
+        &mut self,
+        kind: StreamKind,
+        (url, is_direct): (PeerUrl, bool),
+        lasted: Duration,
+    ) {
+        if lasted >= self.pauses.redial.wait_max || self.has_left(&url) {
+            self.pauses.reset(kind);
+        }
+        // Refused direct dials are normal for a peer behind a proxy.
+        self.last_urls[kind as usize] = is_direct.then_some(url);
+    }
+
+    /// Returns the pause before the next dial of a stream.
+    pub(crate) fn next_pause(&mut self, kind: StreamKind) -> Duration {
+        self.pauses.next(kind)
+    }
+
+    /// Lets the next dial of a stream follow at once.
+    pub(crate) fn reset_pause(&mut self, kind: StreamKind) {
+        self.pauses.reset(kind);
+    }
+
+    /// Returns a number that grows whenever the pauses end early.
+    pub(crate) const fn wakes(&self) -> u64 {
+        self.pauses.wakes
+    }
+
+    /// Returns whether a dial should check which process answers, and then counts that as done.
+    pub(crate) fn take_doubt(&mut self) -> bool {
+        std::mem::take(&mut self.occupant.is_doubted)
+    }
+
+    /// Records a failure, and returns how to report it.
+    pub(crate) fn report(
+        &mut self,
+        reporter: Reporter,
+        url: Option<&PeerUrl>,
+        error: &ConnectionError,
+        now: Instant,
+    ) -> Report {
+        let may_start = now - self.added < START_TIME_MAX && failures::is_usual_at_start(error);
+        let is_usual = may_start || self.is_old() == Some(true);
+        let has_dialed = self.count(Role::Dialed) > 0;
+        self.failures.record(reporter, url, error, is_usual, has_dialed)
+    }
+
+    /// Lets the next failure of `reporter` be reported again.
+    pub(crate) fn succeeded(&mut self, reporter: Reporter) {
+        self.failures.forget(reporter);
+    }
+}
+
+/// What the peer does.
+impl Contact {
+    /// Decides whether the sender of a request may open a stream.
+    pub(crate) fn admit(&mut self, claim: &Claim, is_trusted: bool) -> Membership {
+        let is_connected = self.has_reader(|reader| self.addresses.has_address(reader));
+        let answers = self.count(Role::Dialed) > 0;
+        let is_occupant = answers && claim.process.is_some() && claim.process == self.process();
+        let is_at_old_address = claim.from.is_some_and(|from| self.addresses.has_lost(from));
+        let is_rival = match claim.process {
+            // A process under another name may have moved there, unknown to this member. It must get its answers.
+            Some(_) => {
+                let has_our_name = self.addresses.may_name(&claim.urls);
+                let is_second = answers && self.process().is_some() && has_our_name;
+                !is_occupant && (is_second || is_at_old_address)
+            }
+            None => is_connected && is_at_old_address,
+        };
+        // The peer may have moved back, so a former address counts only while another process answers.
+        let is_replaced = answers && self.addresses.announces_other_than(&claim.urls);
+        let verdict = match () {
+            () if self.is_superseded(claim.process) => return Membership::Moved,
+            () if is_connected && !is_trusted => Membership::ConnectedElsewhere,
+            () if is_replaced => return Membership::Moved,
+            () if is_rival => Membership::Moved,
+            () => return Membership::Peer,
+        };
+        // The sender may be the successor, while the streams of a dead process still look open.
+        if claim.process.is_some() && !is_occupant {
+            self.effects.has_changed |= self.occupant.doubt();
+        }
+        verdict
+    }
+
+    /// Records a valid request of the peer that opens no stream.
+    pub(crate) fn asked(&mut self, process: Option<Process>, now: Instant) {
+        if self.is_superseded(process) {
+            return;
+        }
+        let is_other = process.zip(self.process()).is_some_and(|(one, other)| one != other);
+        self.effects.has_changed |=
+            is_other && self.count(Role::Dialed) > 0 && self.occupant.doubt();
+        self.effects.has_changed |= self.pauses.heard(process, false, now);
+    }
+
+    /// Records who reads an outgoing stream. Call this before the stream opens.
+    pub(crate) fn set_reader(&mut self, kind: StreamKind, reader: Claim) {
+        self.readers[kind as usize] = reader;
+    }
+
+    /// Records a new stream. Returns its number among those of its role and kind.
+    pub(crate) fn stream_opened(&mut self, role: Role, kind: StreamKind, now: Instant) -> u64 {
+        let at = kind as usize;
+        let hears = self.count(Role::Dialed) + self.count(Role::Pushed) > 0;
+        // A dial that began before this stream says nothing about the peer.
+        self.was_heard = role != Role::Outgoing || hears;
+        self.open[role as usize][at] += 1;
+        self.opened[role as usize][at] += 1;
+        self.active_since.get_or_insert(now);
+        self.judge(Finding::Raftwire, now);
+        self.effects.has_changed = true;
+        match role {
+            Role::Dialed => self.failures.forget(Reporter::Stream(kind)),
+            Role::Pushed => _ = self.pauses.heard(None, true, now),
+            Role::Outgoing => {
+                let reader = self.readers[at].process;
+                self.effects.ends_moved[at] = self.is_superseded(reader);
+                self.pauses.heard(reader, true, now);
+            }
+        }
+        self.opened(role, kind)
+    }
+
+    pub(crate) fn stream_ended(
+        &mut self,
+        role: Role,
+        kind: StreamKind,
+        error: &ConnectionError,
+        now: Instant,
+    ) {
+        self.open[role as usize][kind as usize] -= 1;
+        self.pauses.last_stream = Some(now);
+        self.effects.has_changed = true;
+        // After other errors, the next attempt to dial decides whether the peer is still active.
+        if silence(error).is_some() || matches!(error, ConnectionError::Stopped) {
+            self.unreached(error);
+        }
+    }
+}
+
+/// What is believed now.
+impl Contact {
+    /// Returns the address to dial, or `None` if the peer has none.
+    pub(crate) fn url(&self) -> Option<PeerUrl> {
+        self.addresses.in_dial_order().next().cloned()
+    }
+
+    /// Returns all addresses, beginning with the one to dial.
+    pub(crate) fn urls(&self) -> Vec<PeerUrl> {
+        self.addresses.in_dial_order().cloned().collect()
+    }
+
+    pub(crate) fn has_url(&self, url: &PeerUrl) -> bool {
+        self.addresses.contains(url)
+    }
+
+    /// Whether the peer has [moved](Self::move_to) away from `url`.
+    pub(crate) fn has_left(&self, url: &PeerUrl) -> bool {
+        self.addresses.has_left(std::slice::from_ref(url))
+    }
+
+    /// Whether a URL contains this address, or the peer was reached there.
+    pub(crate) fn has_address(&self, address: IpAddr) -> bool {
+        self.addresses.has_address(address)
+    }
+
+    /// Whether an outgoing stream is read at an address that matches.
+    pub(crate) fn has_reader(&self, matches: impl Fn(IpAddr) -> bool) -> bool {
+        let mut readers = self.readers.iter().zip(self.open[Role::Outgoing as usize]);
+        readers.any(|(reader, open)| open > 0 && reader.from.is_some_and(&matches))
+    }
+
+    /// Returns the process that has last answered at the peer's address, if it names itself.
+    pub(crate) const fn process(&self) -> Option<Process> {
+        self.occupant.process
+    }
+
+    /// Whether another process has taken the address at which `process` answered.
+    pub(crate) fn is_superseded(&self, process: Option<Process>) -> bool {
+        process.is_some_and(|process| self.occupant.has_superseded(process))
+    }
+
+    /// Whether this member must dial an outgoing stream itself: it reaches the peer, but the peer has opened none.
+    ///
+    /// Only a process that names itself accepts such a stream.
+    pub(crate) const fn lacks_stream(&self, kind: StreamKind) -> bool {
+        let [dialed, _, outgoing] = self.open;
+        dialed[kind as usize] > 0 && outgoing[kind as usize] == 0 && self.process().is_some()
+    }
+
+    /// Returns how many streams of this role and kind have ever opened.
+    pub(crate) const fn opened(&self, role: Role, kind: StreamKind) -> u64 {
+        self.opened[role as usize][kind as usize]
+    }
+
+    pub(crate) fn has_streams(&self) -> bool {
+        self.open != [[0; 2]; 3]
+    }
+
+    /// Returns for how long the peer has had no stream, and has given no sign of life.
+    pub(crate) fn silent_for(&self, now: Instant) -> Duration {
+        let last = self.pauses.last_sign().unwrap_or(self.added);
+        if self.has_streams() { Duration::ZERO } else { now - last }
+    }
+
+    /// Whether the peer runs the old network. `None` before the first finding.
+    pub(crate) const fn is_old(&self) -> Option<bool> {
+        self.verdict.is_old
+    }
+
+    /// Returns since when this member can reach the peer, and how often it has lost it.
+    ///
+    /// etcd has one flag for all connections of a peer, and clears it whenever one of them fails. So its flag flaps while
+    /// the other connections work. Here a peer stays active as long as any of them works.
+    pub(crate) const fn activity(&self) -> (Option<Instant>, u64) {
+        (self.active_since, self.disconnections)
+    }
+
+    fn count(&self, role: Role) -> usize {
+        self.open[role as usize].iter().sum()
+    }
+}
+
+/// Returns how long the peer has not answered, if that is the error.
+fn silence(error: &ConnectionError) -> Option<Duration> {
+    use ConnectionError::{Dial, DialTimeout, ReadTimeout, WriteTimeout};
+    match error {
+        DialTimeout(timeout) | ReadTimeout(timeout) | WriteTimeout(timeout) => Some(*timeout),
+        Dial(cause) => cause.get_ref()?.downcast_ref::<Unreached>()?.silence,
+        _ => None,
+    }
+}

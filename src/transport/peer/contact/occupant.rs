@@ -1,0 +1,59 @@
+//! Which process answers at the address of a peer.
+//!
+//! An old pod and its successor have the same id and the same name. Behind a sidecar they also seem to have the same IP
+//! address. So each process names itself with a random number, and only a dial of this member shows which one is right.
+
+use crate::transport::PeerUrl;
+use crate::transport::protocol::identity::Process;
+use std::net::IpAddr;
+
+/// How many earlier processes are remembered.
+const SUPERSEDED_MAX: usize = 8;
+
+/// What a request tells about its sender.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Claim {
+    pub(crate) from: Option<IpAddr>,
+    /// `None` for etcd's dialects, and for releases up to 0.1.5.
+    pub(crate) process: Option<Process>,
+    /// The addresses that the sender names as its own.
+    pub(crate) urls: Vec<PeerUrl>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Occupant {
+    pub(super) process: Option<Process>,
+    /// Where `process` has answered.
+    url: Option<PeerUrl>,
+    /// The processes whose address another one has taken, newest first.
+    superseded: Vec<Process>,
+    /// Another process may have taken the address.
+    pub(super) is_doubted: bool,
+}
+
+impl Occupant {
+    /// Returns whether another process has answered before.
+    pub(super) fn found(&mut self, url: &PeerUrl, process: Option<Process>) -> bool {
+        let before = std::mem::replace(&mut self.process, process);
+        let last_url = self.url.replace(url.clone());
+        self.superseded.retain(|it| Some(*it) != process);
+        if before == process {
+            return false;
+        }
+        // The peer may move back to a process at another address.
+        if last_url.as_ref() == Some(url) {
+            self.superseded.splice(..0, before);
+            self.superseded.truncate(SUPERSEDED_MAX);
+        }
+        true
+    }
+
+    pub(super) fn has_superseded(&self, process: Process) -> bool {
+        self.superseded.contains(&process)
+    }
+
+    /// Returns whether the doubt is new. A process that does not name itself cannot be checked.
+    pub(super) fn doubt(&mut self) -> bool {
+        self.process.is_some() && !std::mem::replace(&mut self.is_doubted, true)
+    }
+}

@@ -1,0 +1,80 @@
+//! Tells whether a peer still runs the application's old network, while a cluster switches to raftwire.
+//!
+//! Each dial ends with a [`Finding`]. The readers dial until their streams are open, so the verdict follows a peer in both directions.
+
+use super::failures::is_refusal;
+use crate::transport::ConnectionError;
+use std::io::ErrorKind;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long a peer must be mute before it counts as old. A process that is ending also closes connections without an answer.
+const MUTE_MIN: Duration = Duration::from_millis(250);
+
+#[derive(Debug, Default)]
+pub(super) struct Verdict {
+    pub(super) is_old: Option<bool>,
+    mute_since: Option<Instant>,
+}
+
+impl Verdict {
+    /// Returns whether the verdict has changed.
+    pub(super) fn record(&mut self, finding: Finding, now: Instant) -> bool {
+        let before = self.is_old;
+        self.mute_since = (finding == Finding::Mute).then(|| self.mute_since.unwrap_or(now));
+        self.is_old = match finding {
+            Finding::Raftwire => Some(false),
+            Finding::Other => Some(true),
+            Finding::Mute if self.mute_since.is_some_and(|it| now - it >= MUTE_MIN) => Some(true),
+            Finding::Mute => before,
+            Finding::Nothing => before.or(Some(false)),
+        };
+        self.is_old != before
+    }
+}
+
+/// What one dial has found at the address of a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Finding {
+    /// A member has answered, or one side has refused the other.
+    Raftwire,
+    /// Another server has answered, or has waited in silence for its own protocol.
+    Other,
+    /// A server has accepted the connection, and has closed it without an answer.
+    Mute,
+    /// The dial tells nothing about the peer.
+    Nothing,
+}
+
+impl Finding {
+    /// Interprets an error of connecting, which includes the TLS handshake.
+    ///
+    /// If the transport has a port of its own, an old node lacks that port.
+    pub(crate) fn of_connecting(error: &ConnectionError, has_own_port: bool) -> Self {
+        let ConnectionError::Dial(cause) = error else { return Self::Nothing };
+        match cause.kind() {
+            // A server for gRPC ends the handshake unless the client offers HTTP/2. It does so before any certificate is sent.
+            #[cfg(feature = "tls-no-provider")]
+            _ if crate::tls::lacks_protocol(cause) => Self::Other,
+            ErrorKind::InvalidData | ErrorKind::Unsupported => Self::Raftwire,
+            ErrorKind::ConnectionRefused if has_own_port => Self::Other,
+            _ => Self::Nothing,
+        }
+    }
+
+    /// Interprets the outcome of a greeting.
+    pub(crate) fn of_greeting(error: Option<&ConnectionError>, has_tls: bool) -> Self {
+        use ConnectionError::{DialTimeout, HeadTruncated, Io, MemberMismatch, Replaced};
+        match error {
+            Some(ConnectionError::NotRaftwire) => Self::Other,
+            Some(Io(cause)) if cause.kind() == ErrorKind::InvalidData => Self::Raftwire,
+            // A member checks the address in a certificate after the handshake. That may be slow, and a refusal only closes the connection.
+            Some(DialTimeout(_)) if !has_tls => Self::Other,
+            Some(error) if !has_tls && is_refusal(error) => Self::Mute,
+            Some(DialTimeout(_) | HeadTruncated | Io(_) | MemberMismatch | Replaced) => {
+                Self::Nothing
+            }
+            _ => Self::Raftwire,
+        }
+    }
+}

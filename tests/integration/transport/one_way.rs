@@ -1,0 +1,120 @@
+//! Members of raftwire's own dialects, of which only one knows or reaches the other, or one comes and goes.
+
+use super::support::*;
+
+const ONE: MemberId = MemberId(1);
+const TWO: MemberId = MemberId(2);
+
+fn start(id: u64, network: &Network) -> Member {
+    let host = if id == 1 { "one" } else { "two" };
+    let member = Member::with(id, network, |it| own_dialect(it, host));
+    network.set(&url(host), Endpoint::Member(member.transport.clone()));
+    member
+}
+
+/// Starts two members. Only member 1 knows the other.
+fn leader_and_stranger(network: &Network) -> [Member; 2] {
+    let members = [1, 2].map(|id| start(id, network));
+    members[0].transport.add_peer(TWO, &[url("two")]).unwrap();
+    members
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_answer_returns_on_the_connection_of_whoever_has_asked() {
+    for back in [Endpoint::Refuses, Endpoint::NeverConnects] {
+        let network = Network::default();
+        let [one, two] = leader_and_stranger(&network);
+        network.set(&url("one"), back);
+        one.send_and_settle(&[control(MessageType::VOTE, 1, 2, 0)]).await;
+        two.receive(1).await;
+        two.send_and_settle(&[control(MessageType::VOTE_RESP, 2, 1, 0)]).await;
+        assert_eq!(one.recorder.messages().len(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_peer_that_cannot_dial_gets_streams_until_it_can() {
+    let network = Network::default();
+    let [one, two] = leader_and_stranger(&network);
+    network.set(&url("one"), Endpoint::NeverConnects);
+    two.transport.add_peer(ONE, &[url("one")]).unwrap();
+    for can_dial in [false, true] {
+        sleep(ms(4000)).await;
+        let sent = appends(&[10; 1000]);
+        one.send_and_settle(&sent).await;
+        sleep(ms(20_000)).await;
+        assert_eq!(two.recorder.messages(), sent);
+        assert_eq!(one.peer(2).pipeline.written_messages, 0);
+        assert_open(&one, &two);
+        assert_eq!(one.recorder.events("ended: Replaced").len(), if can_dial { 2 } else { 0 });
+        network.set(&url("one"), Endpoint::Member(one.transport.clone()));
+    }
+    assert_eq!(one.recorder.losses(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_peer_that_is_back_gets_the_next_heartbeats() {
+    for (down, dials) in
+        [(Endpoint::Refuses, false), (Endpoint::NeverConnects, true), (Endpoint::Silent, true)]
+    {
+        for down_ms in (8000..10_000).step_by(300) {
+            let network = Network::default();
+            let one = start(1, &network);
+            network.set(&url("two"), down.clone());
+            one.transport.add_peer(TWO, &[url("two")]).unwrap();
+            let beat = async |time_ms| {
+                for _ in 0..time_ms / 50 {
+                    one.send_errors(&[heartbeat(1), append(1, &[1])]);
+                    sleep(ms(50)).await;
+                }
+            };
+            beat(down_ms).await;
+            let two = start(2, &network);
+            if dials {
+                two.transport.add_peer(ONE, &[url("one")]).unwrap();
+            }
+            beat(200).await;
+            let arrived = two.recorder.messages();
+            for wanted in [MessageType::HEARTBEAT, MessageType::APP] {
+                assert!(!of_type(&arrived, wanted).is_empty(), "{dials} {down_ms} {wanted:?}");
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_forgotten_peer_is_not_told_that_it_was_removed() {
+    let network = Network::default();
+    let [one, two] = pair(&network).await;
+    one.transport.forget_peer(TWO);
+    sleep(ms(3000)).await;
+    assert!(one.transport.peer(TWO).is_none() && two.recorder.events("Removed").is_empty());
+    one.transport.remove_peer(TWO);
+    wait_until("the ban", || !two.recorder.events("Removed").is_empty()).await;
+    one.transport.forget_peer(TWO);
+    two.send_and_settle(&[control(MessageType::VOTE, 2, 1, 0)]).await;
+    assert_eq!(one.recorder.messages().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_adopted_leader_is_forgotten_after_its_end_unless_it_is_named() {
+    for is_named in [false, true] {
+        let network = Network::default();
+        let [one, two] = leader_and_stranger(&network);
+        settle().await;
+        two.transport.adopt_remote(ONE).unwrap();
+        if is_named {
+            two.transport.set_peer(ONE, &[url("one")]).unwrap();
+        }
+        sleep(ms(30_000)).await;
+        assert_open(&one, &two);
+        one.transport.stop().await;
+        sleep(ms(11_000)).await;
+        let dials = network.dials().len();
+        sleep(ms(5000)).await;
+        assert_eq!(
+            (two.transport.peer(ONE).is_some(), network.dials().len() > dials),
+            (is_named, is_named)
+        );
+    }
+}
