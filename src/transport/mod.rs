@@ -10,7 +10,7 @@
 //! Each pair of members has four streams. A member dials each peer twice, to receive its `msgapp` and its
 //! `message` stream. It sends on the connections that the peer dialed. `MsgApp` uses the `msgapp` stream, and
 //! all other messages use the `message` stream. While no stream is open, messages are sent as requests, on
-//! connections that this member dials.
+//! connections that this member dials. With groups or raft-rs's dialect, it is enough that one of the two can dial.
 //!
 //! - [`Transport`] sends messages, dials peers, accepts their connections and reconnects.
 //! - [`MessageHandler`] is the trait that you implement to receive messages and [events](Event).

@@ -1,6 +1,6 @@
 //! The caller's side: the methods of the transport, and the task that dials a peer and carries the calls to it.
 //!
-//! `link.rs` holds the open calls, and `duplex.rs` has the socket.
+//! `calls/link.rs` holds the open calls, and `calls/duplex.rs` has the socket.
 
 use super::tasks::Phase;
 use crate::transport::calls::duplex::Duplex;

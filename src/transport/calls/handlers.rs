@@ -1,6 +1,6 @@
 //! The embedder's handlers for calls, by name.
 //!
-//! `callee.rs` runs them. Raft's messages go to `message_handler.rs` instead.
+//! `connections/callee.rs` runs them. Raft's messages go to `handler/message_handler.rs` instead.
 
 use super::CallErrorKind;
 use super::frame::Status;

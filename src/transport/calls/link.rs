@@ -1,6 +1,6 @@
 //! The calls on one connection to a peer. The callers share them with the task of the connection.
 //!
-//! `caller.rs` has that task and its socket.
+//! `api/caller.rs` has that task and its socket.
 
 use super::CallErrorKind;
 use super::frame::{Head, Status, lane_of};

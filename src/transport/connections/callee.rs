@@ -1,6 +1,6 @@
 //! The callee's side: reads the requests of one connection, runs their handlers, and writes the answers.
 //!
-//! `accept` has answered the upgrade, and `handlers.rs` has the handlers.
+//! `accept` has answered the upgrade, and `calls/handlers.rs` has the handlers.
 
 use super::context::TaskContext;
 use crate::MemberId;

@@ -1,6 +1,6 @@
 //! The context that all tasks of a running transport share, and the events of an open stream.
 //!
-//! The state of each peer is in `peer.rs`, and the handles of the tasks are in `tasks.rs`.
+//! The state of each peer is in `peer/mod.rs`, and the handles of the tasks are in `api/tasks.rs`.
 
 use super::accept::PartedSnapshots;
 use super::connection_slots::ConnectionSlots;

@@ -12,7 +12,7 @@
 //! connection, and sends a request once the last one is answered. So a lane keeps its order. Each batch of its queue
 //! is one request. etcd stalls for up to 5 s if a connection carries several requests at once.
 //!
-//! `peer.rs` decides which messages come here. `snapshot` sends the snapshots.
+//! `peer/mod.rs` decides which messages come here. `snapshot` sends the snapshots.
 //!
 //! Source: etcd 3.7.4, `rafthttp/pipeline.go:64-176`.
 

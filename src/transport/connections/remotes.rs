@@ -3,7 +3,7 @@
 //! A new member may be added to the cluster while this one lags behind. This member must still answer it, to
 //! catch up or to elect a leader. So it takes the addresses from the headers of the request.
 //!
-//! `peers.rs` stores the remotes, and limits their number.
+//! `peer/peers.rs` stores the remotes, and limits their number.
 //!
 //! Source: etcd 3.7.4, `rafthttp/util.go:199-205` (`addRemoteFromRequest`) and `transport.go:263-294` (`AddRemote`).
 //! etcd keeps all remotes until it stops, and panics at an invalid address.

@@ -1,6 +1,6 @@
 //! The trait that the embedder implements to receive messages and events.
 //!
-//! `receive/delivery.rs` and `accept` call it. `group_router.rs` implements it for many groups.
+//! `connections/receive/delivery.rs` and `accept` call it. `group_router.rs` implements it for many groups.
 
 use crate::raftpb::RaftMessage;
 use crate::transport::{Event, MessageClass, SnapshotReader};

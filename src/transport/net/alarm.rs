@@ -3,7 +3,7 @@
 //! A task polls its timers whenever a message wakes it. tokio's `Sleep` then registers the waker again, and a new
 //! `Sleep` locks the runtime's timers twice.
 //!
-//! The durations are in `config.rs`, and `progress.rs` builds the timeout for a silent peer.
+//! The durations are in `settings/config.rs`, and `progress.rs` builds the timeout for a silent peer.
 
 use std::future::Future;
 use std::pin::Pin;

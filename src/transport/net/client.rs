@@ -1,6 +1,6 @@
 //! The HTTP side of a connection that this member dialed.
 //!
-//! `request.rs` builds the requests and interprets the responses. `proxy` chooses the way to the peer.
+//! `protocol/request.rs` builds the requests and interprets the responses. `proxy` chooses the way to the peer.
 
 use super::first::{First, first};
 use super::names::Name;

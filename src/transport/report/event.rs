@@ -1,6 +1,6 @@
 //! The events that the transport reports to its handler.
 //!
-//! `context.rs` emits them, and `log.rs` logs them.
+//! `connections/context.rs` emits them, and `log.rs` logs them.
 
 use crate::transport::{ConnectionError, MessageClass};
 use crate::{GroupId, MemberId};

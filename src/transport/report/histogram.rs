@@ -1,6 +1,6 @@
 //! A histogram of durations.
 //!
-//! It only counts. `metrics.rs` converts it for Prometheus.
+//! It only counts. `api/metrics/mod.rs` converts it for Prometheus.
 
 use std::sync::Mutex;
 use std::sync::PoisonError;

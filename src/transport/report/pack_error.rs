@@ -1,6 +1,6 @@
 //! What can be wrong with a compressed body. The type also exists without the feature `compression`.
 //!
-//! `compression/unpacker.rs` checks the packs.
+//! `protocol/compression/unpacker.rs` checks the packs.
 
 use std::fmt;
 

@@ -1,6 +1,6 @@
 //! The counters of streams, and the statistics that the embedder can read.
 //!
-//! `metrics.rs` and `json_stats.rs` export them. Snapshots have their counters in `snapshot_counters.rs`.
+//! `api/metrics/mod.rs` and `json_stats.rs` export them. Snapshots have their counters in `snapshot_counters.rs`.
 
 use crate::MemberId;
 use crate::transport::{ProbeStats, SnapshotStats, StreamKind};

@@ -8,7 +8,7 @@
 //! Transport::send_snapshot ──▶ SnapshotRequest ──▶ a connection for this snapshot only
 //! ```
 //!
-//! `peer.rs` chooses the way of a message, and `accept` takes the connections that peers dial.
+//! `peer/mod.rs` chooses the way of a message, and `connections` has the tasks that post messages and snapshots.
 
 pub(crate) mod batch;
 pub(crate) mod deferral;

@@ -1,6 +1,6 @@
 //! The names, types and labels of the metrics, and where their values come from.
 //!
-//! `metrics.rs` builds Prometheus's types from this list.
+//! `api/metrics/mod.rs` builds Prometheus's types from this list.
 //!
 //! Source: etcd 3.7.4, `rafthttp/metrics.go:19-181` and `membership/metrics.go:19-44`.
 //! The help texts of etcd's metrics are etcd's.

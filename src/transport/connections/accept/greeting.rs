@@ -1,6 +1,6 @@
 //! Answers greetings, and refuses requests that lack the secret. Sans-IO.
 //!
-//! `client/greeting.rs` is the other side.
+//! `connections/greeting.rs` is the other side.
 
 #[cfg(feature = "secret")]
 use super::http_server::Refusal;

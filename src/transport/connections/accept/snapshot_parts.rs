@@ -9,7 +9,7 @@
 //! A slow handler does not block the connection. The channel has room for the sender's whole window, and the status
 //! `BUSY` holds back further parts. So the sender can tell a slow handler from a dead link.
 //!
-//! `snapshot_part.rs` describes the requests, and `snapshot_request.rs` decodes their joined bytes.
+//! `protocol/snapshot_part.rs` describes the requests, and `snapshot_request.rs` decodes their joined bytes.
 
 use super::posted::Origin;
 use super::snapshot_request::{self, Incoming};

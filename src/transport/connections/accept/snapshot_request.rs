@@ -1,6 +1,6 @@
 //! Receives a `MsgSnap` and its database, which are the body of a request.
 //!
-//! The handler saves the database, which it reads from `snapshot_reader.rs`. `snapshot_parts.rs` joins parts first.
+//! The handler saves the database, which it reads from `handler/snapshot_reader.rs`. `snapshot_parts.rs` joins parts first.
 //!
 //! Source: etcd 3.7.4, `rafthttp/http.go:208-334` (`snapshotHandler`).
 

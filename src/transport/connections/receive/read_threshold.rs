@@ -4,7 +4,7 @@
 //! The length of a frame is only known at its end, so the reader predicts it, and a timer limits the damage of a wrong
 //! prediction. raftwire writes a whole batch as one chunk, whose length is known from its start.
 //!
-//! `decoder.rs` tells how many bytes are missing, and `socket.rs` has the socket option.
+//! `decoder.rs` tells how many bytes are missing, and `net/socket.rs` has the socket option.
 
 use crate::transport::BoxSocket;
 use crate::transport::net::socket::set_read_threshold;

@@ -1,6 +1,6 @@
 //! Limits the rate of all snapshots that a transport sends.
 //!
-//! `places.rs` limits their number.
+//! `peer/snapshot_places.rs` limits their number.
 
 use crate::transport::protocol::snapshot_part::PART_BYTES_MAX;
 use std::sync::atomic::{AtomicU64, Ordering};

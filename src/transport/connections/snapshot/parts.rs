@@ -6,7 +6,7 @@
 //! While either side waits for its application, the sender keeps asking. So neither a timeout nor a proxy ends the
 //! snapshot, and both sides still notice a dead peer.
 //!
-//! `snapshot_part.rs` describes the requests, and `accept/snapshot_parts.rs` is the other side.
+//! `protocol/snapshot_part.rs` describes the requests, and `accept/snapshot_parts.rs` is the other side.
 
 use super::Target;
 use super::pieces::Pieces;

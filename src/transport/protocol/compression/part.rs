@@ -2,7 +2,7 @@
 //!
 //! Each part is a separate zstd frame, because it may be sent again on a new connection.
 //!
-//! `send/snapshot/parts.rs` sends the parts, and `accept/snapshot_parts.rs` receives them.
+//! `connections/snapshot/parts.rs` sends the parts, and `connections/accept/snapshot_parts.rs` receives them.
 
 use super::LEVEL;
 use super::backoff::Backoff;
