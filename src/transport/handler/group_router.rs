@@ -5,7 +5,7 @@
 use crate::transport::{Event, MessageClass, MessageHandler, SnapshotReader};
 use crate::{GroupId, MemberId};
 use rustc_hash::FxHashMap;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::task::{Context, Poll, ready};
 use std::{fmt, io};
 use tokio::sync::watch;
@@ -13,7 +13,9 @@ use tokio::sync::watch;
 type Handler<M> = Arc<dyn MessageHandler<M>>;
 
 /// The handler of each group, and a channel whose closing ends the snapshots that the handler receives.
-type Groups<M> = FxHashMap<GroupId, (Handler<M>, watch::Sender<()>)>;
+///
+/// The first snapshot creates the channel, so that an idle group stays small.
+type Groups<M> = FxHashMap<GroupId, (Handler<M>, OnceLock<watch::Sender<()>>)>;
 
 /// The handler of a transport [with groups](crate::transport::TransportConfig::has_groups). Each group has a handler of its
 /// own, which is written as for a transport without groups.
@@ -65,7 +67,7 @@ impl<M> GroupRouter<M> {
         group: GroupId,
         handler: Arc<dyn MessageHandler<M>>,
     ) -> Option<Arc<dyn MessageHandler<M>>> {
-        self.write().insert(group, (handler, watch::Sender::new(()))).map(|(old, _)| old)
+        self.write().insert(group, (handler, OnceLock::new())).map(|(old, _)| old)
     }
 
     /// Removes and returns the handler of a group. On another thread, it may still get a last call.
@@ -117,7 +119,10 @@ impl<M: 'static> MessageHandler<M> for GroupRouter<M> {
     }
 
     fn expect_snapshot(&self, group: GroupId) -> io::Result<Option<watch::Receiver<()>>> {
-        let end = self.read().get(&group).map(|(_, end)| end.subscribe());
+        let end = self
+            .read()
+            .get(&group)
+            .map(|(_, end)| end.get_or_init(watch::Sender::default).subscribe());
         self.for_snapshot(group)?.expect_snapshot(group).map(|_| end)
     }
 
