@@ -7,6 +7,7 @@ impl<M> Transport<M> {
     /// Begins to find out which peers do not run raftwire. Call this before you add peers.
     ///
     /// Each connection then begins with a request for `/raft/probing`. So no message reaches a server that is not raftwire.
+    /// A server of a raw protocol may read `GET ` as a length of 0.5 or 1.2 GB, and must refuse that.
     /// The adapters call this when they get an old network.
     pub fn detect_old_peers(&self) {
         self.peers.detection.turn_on();

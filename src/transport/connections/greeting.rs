@@ -1,6 +1,6 @@
 //! Greetings: the first requests on a dialed connection, if this member has a secret or looks for old peers.
 //!
-//! A greeting is a probe with one more header, so it does no harm to any server. Its response shows whether the server is
+//! A greeting is a probe with one more header, so it does no harm to any HTTP server. Its response shows whether the server is
 //! raftwire. `accept/greeting.rs` is the other side.
 
 use super::context::TaskContext;
