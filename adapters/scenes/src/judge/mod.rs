@@ -1,0 +1,116 @@
+//! Compares the runs of a scene on raftwire with those on tonic.
+
+pub(crate) mod limits;
+mod outcome;
+
+pub(crate) use outcome::{Calm, Group, Outcome};
+
+use crate::scene::Scene;
+use limits::Margin;
+
+#[derive(Debug, Default)]
+pub(crate) struct Verdict {
+    /// Each begins with its kind and a colon.
+    pub(crate) findings: Vec<String>,
+    /// There is no finding, and tonic stays down or is clearly worse in a figure.
+    pub(crate) is_better: bool,
+}
+
+type Figure = fn(&Outcome) -> u64;
+
+/// Each slice has the same number of runs. A fault counts in any run of ours, and a figure by its median.
+pub(crate) fn judge(scene: &Scene, ours: &[Outcome], theirs: &[Outcome]) -> Verdict {
+    let mut findings = Vec::<String>::new();
+    for (luck, outcome) in ours.iter().enumerate() {
+        let is_new = |it: &String| !findings.iter().any(|known| kind(known) == kind(it));
+        let faults = Vec::from_iter(outcome.faults().into_iter().filter(is_new));
+        findings.extend(faults.iter().map(|fault| format!("{fault} (luck {luck})")));
+    }
+    let (our_down, their_down) = (stays_down(ours), stays_down(theirs));
+    let mut is_better = their_down.is_some();
+    if let Some(text) = our_down {
+        let who = if their_down.is_some() { "both down" } else { "down" };
+        findings.push(format!("{who}: {text}"));
+    }
+    let for_each_group = |it: Margin| Margin { slack: it.slack * scene.groups, ..it };
+    let figures: [(&str, Figure, Margin); 5] = [
+        ("elections", |it| it.elections, for_each_group(limits::ELECTIONS)),
+        ("failed writes", |it| it.failed_writes, for_each_group(limits::FAILED_WRITES)),
+        ("longest wait in ms", |it| it.longest_wait_ms, limits::TIME_MS),
+        ("catching up in ms", |it| it.catch_up_ms, limits::TIME_MS),
+        ("bytes", |it| it.sent_bytes, limits::BYTES),
+    ];
+    // A run that stays down ends early, so its figures say nothing.
+    for (name, figure, margin) in figures.into_iter().filter(|_| our_down.or(their_down).is_none())
+    {
+        let (our, their) = (median(ours, figure), median(theirs, figure));
+        if margin.is_exceeded(our, their) {
+            findings.push(format!("{name}: {our}, and {their} on tonic"));
+        }
+        is_better |= margin.is_exceeded(their, our);
+    }
+    let (sent, needed) = (median(ours, |it| it.sent_bytes), median(ours, |it| it.needed_bytes));
+    let idle = median(ours, |it| it.duration_ms) * scene.groups * limits::IDLE_BYTES_PER_MS;
+    if limits::COPIES.is_exceeded(sent.saturating_sub(idle), needed) {
+        findings.push(format!("copies: {sent} bytes are sent, and {needed} are needed"));
+    }
+    Verdict { is_better: is_better && findings.is_empty(), findings }
+}
+
+pub(crate) fn kind(finding: &str) -> &str {
+    finding.split(':').next().unwrap_or_default()
+}
+
+/// Returns a reason if most runs stay down.
+fn stays_down(runs: &[Outcome]) -> Option<&String> {
+    runs.iter().filter_map(|it| it.down.as_ref()).nth(runs.len() / 2)
+}
+
+fn median(runs: &[Outcome], figure: Figure) -> u64 {
+    let mut all = Vec::from_iter(runs.iter().map(figure));
+    all.sort_unstable();
+    all[all.len() / 2]
+}
+
+impl Margin {
+    fn is_exceeded(self, figure: u64, other: u64) -> bool {
+        figure as f64 > self.factor * other as f64 + self.slack as f64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sound() -> Outcome {
+        let group = Group { acknowledged: vec![0, 2], applied: vec![vec![0, 1, 2], vec![0, 1]] };
+        Outcome { groups: vec![group], ..Outcome::default() }
+    }
+
+    fn kinds(plant: impl Fn(&mut Outcome), theirs: Outcome) -> Vec<String> {
+        let mut ours = sound();
+        plant(&mut ours);
+        let findings = judge(&Scene::named("restarts").unwrap(), &[ours], &[theirs]).findings;
+        findings.iter().map(|it| kind(it).to_owned()).collect()
+    }
+
+    #[test]
+    fn finds_each_planted_fault() {
+        let found = |plant: fn(&mut Outcome)| kinds(plant, sound());
+        assert!(found(|_| {}).is_empty());
+        assert_eq!(found(|it| it.groups[0].applied[0].truncate(2)), ["lost"]);
+        assert_eq!(found(|it| it.groups[0].applied[0].push(1)), ["doubled"]);
+        assert_eq!(found(|it| it.groups[0].applied[1].reverse()), ["diverged"]);
+        assert_eq!(found(|it| it.ghost_writes = 1), ["old process"]);
+        assert_eq!(found(|it| it.calm.dials = vec![4]), ["dials go on"]);
+        assert_eq!(found(|it| it.calm.tasks_per_pair = (4.0, 6.0)), ["tasks go on"]);
+        assert_eq!(found(|it| it.elections = 2), ["elections"]);
+        assert_eq!(found(|it| it.sent_bytes = 2 << 20), ["bytes", "copies"]);
+    }
+
+    #[test]
+    fn a_scene_in_which_both_stay_down_counts_against_raftwire() {
+        let down = Outcome { down: Some(String::new()), ..sound() };
+        assert_eq!(kinds(|it| it.down = Some(String::new()), down), ["both down"]);
+    }
+}

@@ -1,0 +1,103 @@
+//! What a run measures, and the faults that need no comparison.
+
+use super::limits;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::fmt;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Outcome {
+    /// Why the cluster has not recovered from an event.
+    pub(crate) down: Option<String>,
+    pub(crate) panic: Option<String>,
+    /// The elections that had a winner.
+    pub(crate) elections: u64,
+    pub(crate) failed_writes: u64,
+    pub(crate) longest_wait_ms: u64,
+    /// The longest time from the end of a fault until each node has applied a new write.
+    pub(crate) catch_up_ms: u64,
+    pub(crate) sent_bytes: u64,
+    /// The entries and snapshots, once for each node.
+    pub(crate) needed_bytes: u64,
+    pub(crate) duration_ms: u64,
+    /// The new writes that a process has applied although the name of its node leads elsewhere.
+    pub(crate) ghost_writes: u64,
+    pub(crate) groups: Vec<Group>,
+    pub(crate) calm: Calm,
+    /// Differs if a single segment has another time or size.
+    pub(crate) digest: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Group {
+    pub(crate) acknowledged: Vec<u64>,
+    /// The writes that each node has applied, in their order.
+    pub(crate) applied: Vec<Vec<u64>>,
+}
+
+/// What an idle cluster does after all events.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Calm {
+    /// The hosts that were dialed.
+    pub(crate) dials: Vec<u16>,
+    pub(crate) warning: Option<String>,
+    /// Before and after the events.
+    pub(crate) tasks_per_pair: (f64, f64),
+}
+
+impl Outcome {
+    pub(crate) fn faults(&self) -> Vec<String> {
+        let mut faults = self.calm.complaints();
+        faults.extend(self.panic.iter().map(|text| format!("panic: {text}")));
+        faults.extend(self.groups.iter().filter_map(Group::fault));
+        if self.ghost_writes > 0 {
+            faults.push(format!("old process: it has applied {} new writes", self.ghost_writes));
+        }
+        faults
+    }
+}
+
+impl Group {
+    fn fault(&self) -> Option<String> {
+        let longest = self.applied.iter().max_by_key(|numbers| numbers.len())?;
+        let mut seen = BTreeSet::new();
+        if let Some(number) = longest.iter().find(|number| !seen.insert(**number)) {
+            return Some(format!("doubled: write {number} was applied twice"));
+        }
+        if let Some(number) = self.acknowledged.iter().find(|number| !seen.contains(number)) {
+            return Some(format!("lost: no node has the acknowledged write {number}"));
+        }
+        let differs = self.applied.iter().any(|numbers| !longest.starts_with(numbers));
+        differs.then(|| "diverged: two nodes have applied different writes".to_owned())
+    }
+}
+
+impl Calm {
+    pub(crate) fn complaints(&self) -> Vec<String> {
+        let (mut all, (before, after)) = (Vec::new(), self.tasks_per_pair);
+        if !self.dials.is_empty() {
+            let (count, hosts) = (self.dials.len(), BTreeSet::from_iter(&self.dials));
+            all.push(format!(
+                "dials go on: {count} in {} ms, to {hosts:?}",
+                limits::CALM_PERIOD_MS
+            ));
+        }
+        all.extend(self.warning.iter().map(|text| format!("warnings go on:{text}")));
+        if after > before * limits::TASKS_FACTOR {
+            all.push(format!(
+                "tasks go on: {after:.1} for each pair of nodes, and {before:.1} before"
+            ));
+        }
+        all
+    }
+}
+
+impl fmt::Display for Outcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { elections, failed_writes, longest_wait_ms, catch_up_ms, sent_bytes, .. } = self;
+        write!(f, "{elections} elections, {failed_writes} failed writes, ")?;
+        write!(f, "longest wait {longest_wait_ms} ms, caught up in {catch_up_ms} ms, ")?;
+        write!(f, "{sent_bytes} bytes in {} ms, digest {:x}", self.duration_ms, self.digest)?;
+        self.down.iter().chain(&self.faults()).try_for_each(|text| write!(f, "; {text}"))
+    }
+}

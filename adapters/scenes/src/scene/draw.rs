@@ -1,0 +1,90 @@
+//! Draws a scene from a seed.
+
+use super::{Condition, Decoy, Event, Raft, Scene, Way, Who};
+use crate::net::Link;
+use fastrand::Rng;
+
+struct Dice(Rng);
+
+pub(super) fn draw(seed: u64) -> Scene {
+    let dice = &mut Dice(Rng::with_seed(seed));
+    let mut scene = Scene::plain(dice.pick(&[Raft::Openraft09, Raft::Openraft010, Raft::RaftRs]));
+    scene.nodes = if dice.one_in(8) { 5 } else { 3 };
+    scene.groups = if dice.one_in(8) { dice.pick(&[2, 3, 6]) } else { 1 };
+    scene.has_secret = dice.one_in(5);
+    if dice.one_in(6) {
+        scene.old_nodes = dice.pick::<&[u64]>(&[&[1], &[2], &[3], &[1, 3]]).to_vec();
+    } else {
+        scene.has_tls = dice.one_in(5);
+    }
+    if dice.one_in(5) {
+        let lookup_ms = dice.pick(&[30, 300, 1200, 2500, 5000]);
+        scene.conditions.push(Condition::SlowNames { lookup_ms });
+    }
+    if dice.one_in(3) {
+        // openraft needs a round trip to be shorter than its heartbeat interval of 50 ms.
+        let latency_ms = dice.pick(&[0, 2, if scene.raft == Raft::RaftRs { 40 } else { 10 }]);
+        let link = Link { bytes_per_second: dice.pick(&[128 << 10, 1 << 20, 8 << 20]), latency_ms };
+        scene.conditions.push(Condition::SlowLink { link, is_everywhere: dice.one_in(3) });
+    }
+    if dice.one_in(10) {
+        // An old node cannot get past another node.
+        let decoys = [Decoy::Refuses, Decoy::Silent, Decoy::OtherNode];
+        let decoy = dice.pick(&decoys[..if scene.old_nodes.is_empty() { 3 } else { 2 }]);
+        scene.conditions.push(Condition::TwoAddresses(decoy));
+    }
+    // Each load takes at most 8 s on the link, so that a run stays short.
+    let bytes_max = usize::try_from(8 * scene.slowest_link().bytes_per_second).unwrap_or(0);
+    let state_bytes = dice.pick(&[0, 0, 100_000, 1 << 20, 5 << 20]).min(bytes_max);
+    scene.state_bytes = state_bytes / usize::try_from(scene.groups).unwrap_or(1);
+    scene.install_ms = dice.pick(&[0, 0, 0, 0, 400, 7000]);
+    for _ in 0..dice.pick(&[1, 1, 2, 2, 3]) {
+        let event = dice.event(bytes_max, !scene.old_nodes.is_empty());
+        scene.events.push(event);
+    }
+    if dice.one_in(2) {
+        scene.conditions.push(Condition::Compacted);
+    }
+    if scene.raft == Raft::Openraft010 {
+        scene.read_ms = dice.pick(&[0, 0, 7000]);
+    }
+    scene
+}
+
+impl Dice {
+    fn event(&mut self, bytes_max: usize, is_switching: bool) -> Event {
+        let who = self.pick(&[Who::Leader, Who::Follower(0), Who::Follower(0), Who::Follower(1)]);
+        let ms = self.pick(&[100, 400, 1000, 3000, 7000, 20_000]) + self.0.u64(..200);
+        let (late_ms, loses_power) = (self.pick(&[0, 0, 500, 4000]), self.one_in(4));
+        let (way, resets_open) = (self.pick(&[Way::In, Way::Out, Way::Both]), self.0.bool());
+        let loads = [(1, 1 << 20), (1, 4 << 20), (3, 300_000), (10, 1 << 20), (400, 1000)];
+        let (count, bytes): (u32, usize) = self.pick(&loads);
+        let bytes = bytes.min(bytes_max / count as usize);
+        match self.0.u32(..if is_switching { 22 } else { 18 }) {
+            0 | 1 => Event::Restart { who, times: 1, down_ms: ms, loses_power },
+            2 => Event::Restart { who, times: self.0.u32(4..=10), down_ms: ms % 2000, loses_power },
+            3 => Event::Freeze { who, ms },
+            4 => Event::Move { who, loses_power, late_ms },
+            5 => Event::MoveAndWake { frozen_ms: self.pick(&[8000, 20_000]), awake_ms: 5000 },
+            6 => Event::Join { votes: self.0.bool(), late_ms },
+            7 => self.pick(&[Event::Leave, Event::Leave, Event::Visits { count: 3 }]),
+            8 => Event::Return { away_ms: ms },
+            9 | 10 => Event::Cut { who, way, ms },
+            11 => Event::Firewall { who, way, ms },
+            12 => Event::Sidecar { who, ms, resets_open },
+            13 => Event::NoFiles { who, ms, resets_open },
+            14 => Event::LargeEntries { at: who, count, bytes },
+            15 | 16 => Event::Backlog { count, bytes, compacts: false },
+            17 => Event::Backlog { count: 3, bytes: 100, compacts: true },
+            _ => Event::Switch { who },
+        }
+    }
+
+    fn pick<T: Copy>(&mut self, all: &[T]) -> T {
+        all[self.0.usize(..all.len())]
+    }
+
+    fn one_in(&mut self, count: u32) -> bool {
+        self.0.u32(..count) == 0
+    }
+}

@@ -1,0 +1,84 @@
+//! Tries many scenes. Each run has a process of its own, because tokio numbers its tasks and runtimes globally.
+
+use crate::judge::{Outcome, Verdict, judge, kind, limits};
+use crate::scene::Scene;
+use std::collections::BTreeMap;
+use std::process::{Command, Stdio};
+use std::sync::{Mutex, mpsc};
+
+pub(crate) struct Options {
+    /// Each word must be part of the description of a scene. After a `!`, it must not.
+    pub(crate) only: Vec<String>,
+    pub(crate) jobs: usize,
+    /// Prints each scene and the figures of each run.
+    pub(crate) is_verbose: bool,
+}
+
+/// Prints the findings and a summary. Returns whether there was no finding.
+pub(crate) fn search(names: Vec<String>, options: &Options) -> bool {
+    let scenes = names.into_iter().filter_map(|name| Some((Scene::named(&name)?, name)));
+    let scenes = Mutex::new(scenes.filter(|(scene, _)| options.admits(scene)));
+    let (mut count, mut worse, mut better, mut kinds) = (0, 0, 0, BTreeMap::<_, u32>::new());
+    std::thread::scope(|scope| {
+        let (sender, verdicts) = mpsc::channel();
+        for sender in std::iter::repeat_n(sender, options.jobs) {
+            let next = || scenes.lock().ok()?.next();
+            scope.spawn(move || {
+                while let Some((scene, name)) = next() {
+                    let _ = sender.send(try_scene(&scene, &name, options.is_verbose));
+                }
+            });
+        }
+        for Verdict { findings, is_better } in verdicts {
+            count += 1;
+            worse += u32::from(!findings.is_empty());
+            better += u32::from(is_better);
+            for kind in findings.iter().map(|it| kind(it)) {
+                *kinds.entry(kind.to_owned()).or_default() += 1;
+            }
+        }
+    });
+    println!(
+        "{count} scenes: raftwire is better in {better}, and has findings in {worse} {kinds:?}"
+    );
+    count > 0 && worse == 0
+}
+
+impl Options {
+    fn admits(&self, scene: &Scene) -> bool {
+        let text = format!("{scene:?}");
+        self.only.iter().all(|word| match word.strip_prefix('!') {
+            Some(word) => !text.contains(word),
+            None => text.contains(word),
+        })
+    }
+}
+
+fn try_scene(scene: &Scene, name: &str, is_verbose: bool) -> Verdict {
+    let (mut ours, mut theirs) = (vec![run(name, "raftwire", 0)], vec![run(name, "tonic", 0)]);
+    let mut verdict = judge(scene, &ours, &theirs);
+    // A fault needs no confirmation.
+    if verdict.findings.len() > ours[0].faults().len() {
+        ours.extend((1..limits::RUNS).map(|luck| run(name, "raftwire", luck)));
+        theirs.extend((1..limits::RUNS).map(|luck| run(name, "tonic", luck)));
+        verdict = judge(scene, &ours, &theirs);
+    }
+    let mut lines = Vec::from_iter(verdict.findings.iter().map(|it| format!("  {it}")));
+    for (network, runs) in [("raftwire", &ours), ("tonic", &theirs)].iter().filter(|_| is_verbose) {
+        lines.extend((0..).zip(*runs).map(|(luck, it)| format!("  {network} {luck}: {it}")));
+    }
+    if !lines.is_empty() {
+        println!("{name}: {scene:?}\n{}", lines.join("\n"));
+    }
+    verdict
+}
+
+fn run(name: &str, network: &str, luck: u64) -> Outcome {
+    let mut command = Command::new(std::env::current_exe().expect("the path of this program"));
+    command.args(["run", name, network, &luck.to_string()]).stdin(Stdio::null());
+    let output = command.output().expect("this program starts");
+    serde_json::from_slice(&output.stdout).unwrap_or_else(|_| {
+        let text = format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr));
+        Outcome { panic: Some(text.clone()), down: Some(text), ..Outcome::default() }
+    })
+}

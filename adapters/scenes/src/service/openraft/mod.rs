@@ -1,0 +1,6 @@
+//! The service on openraft. Each release has its types, store and tonic network, and includes `node.rs`.
+
+#![allow(clippy::duplicate_mod, reason = "the same code uses the types of each release")]
+
+pub(super) mod v010;
+pub(super) mod v09;

@@ -1,0 +1,109 @@
+//! The service on raft-rs, with the default `Config`.
+
+mod node;
+mod plain;
+mod store;
+
+use super::grpc::{Channels, Routes};
+use super::{BoxError, Change, Command, Disk, Replica, Setup, Shared, address_of, port};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use node::{Node, Request, Requests, Way};
+use plain::Plain;
+use raftwire::transport::{GroupRouter, Transport};
+use raftwire_raft_rs_any::{ClusterId, GroupId, MemberId, Network, config, declare_raft};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use store::Store;
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, oneshot};
+
+declare_raft!(RaftRs = raft, protobuf);
+
+struct Group {
+    requests: Requests,
+    store: Store,
+    leading_term: Arc<AtomicU64>,
+}
+
+pub(super) fn start(setup: &Setup, disks: &[Disk]) -> Result<Vec<Box<dyn Replica>>, BoxError> {
+    let (id, scene, runtime) = (setup.id, &setup.scene, Handle::current());
+    let mut settings = config(MemberId(id), ClusterId(7));
+    port::configure(setup, &mut settings);
+    let scheme = if scene.has_tls { "https" } else { "http" };
+    settings.urls = vec![format!("{scheme}://{}", address_of(id)).parse()?];
+    settings.has_groups = scene.groups > 1;
+    let transport = setup.has_raftwire.then(|| Transport::new(settings)).transpose()?;
+    let router = Arc::new(GroupRouter::new());
+    if let Some(transport) = &transport {
+        transport.start(router.clone(), &runtime)?;
+    }
+    let (channels, routes) = (Channels::new(setup), Routes::default());
+    let (mut disks, mut replicas) = (disks.iter(), Vec::<Box<dyn Replica>>::new());
+    let mut states = Vec::new();
+    let mut nodes = Vec::new();
+    for group in 0..scene.groups {
+        let store = match disks.next().and_then(|disk| disk.downcast_ref()) {
+            Some(store) => Store::copy(store),
+            None => Store::new(setup.is_founder.then_some(scene.nodes), scene.state_bytes),
+        };
+        let (requests, inbox) = mpsc::unbounded_channel();
+        let plain = Plain::new(channels.clone(), &routes, (id, group), requests.clone());
+        let way = match &transport {
+            None => Way::Tonic(plain),
+            Some(transport) => {
+                let requests = requests.clone();
+                let deliver = move |input| drop(requests.send(Request::Input(input)));
+                let mut network = Network::new(transport, GroupId(group), &runtime, deliver);
+                if setup.has_tonic {
+                    network = network.with_old_network(move |message| plain.send(message));
+                }
+                router.insert(GroupId(group), network.handler());
+                Way::Raftwire(network)
+            }
+        };
+        let leading_term = Arc::<AtomicU64>::default();
+        states.push(store.state.clone());
+        nodes.push((Node::new(setup, group, store.clone(), way, leading_term.clone())?, inbox));
+        replicas.push(Box::new(Group { requests, store, leading_term }));
+    }
+    for (node, inbox) in nodes {
+        tokio::spawn(node.run(inbox, states.clone()));
+    }
+    port::listen(setup, transport, routes);
+    Ok(replicas)
+}
+
+impl Group {
+    fn ask(&self, request: Request) -> BoxFuture<'static, ()> {
+        let requests = self.requests.clone();
+        async move { drop(requests.send(request)) }.boxed()
+    }
+}
+
+impl Replica for Group {
+    fn write(&self, command: Command) -> BoxFuture<'static, Result<(), BoxError>> {
+        let (reply, replied) = oneshot::channel();
+        self.ask(Request::Write(command, reply)).then(|()| async { Ok(replied.await?) }).boxed()
+    }
+
+    fn change(&self, change: Change) -> BoxFuture<'static, ()> {
+        self.ask(Request::Change(change))
+    }
+
+    fn compact(&self) -> BoxFuture<'static, ()> {
+        self.ask(Request::Compact)
+    }
+
+    fn leading_term(&self) -> Option<u64> {
+        Some(self.leading_term.load(Relaxed)).filter(|term| *term > 0)
+    }
+
+    fn state(&self) -> &Shared {
+        &self.store.state
+    }
+
+    fn disk(&self) -> Disk {
+        Box::new(self.store.clone())
+    }
+}

@@ -1,0 +1,107 @@
+//! The commands and the state machine, which all rafts share.
+
+use bytes::Bytes;
+use serde::de::{self, Deserializer, Visitor};
+use serde::{Deserialize, Serialize, Serializer};
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
+
+/// Appends its number to the list.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Command {
+    pub(crate) number: u64,
+    pub(crate) filler: Filler,
+}
+
+impl fmt::Display for Command {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "write {}", self.number)
+    }
+}
+
+/// This many bytes on the wire, and none in memory. Decoding fails if a byte has changed.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Filler(pub(crate) usize);
+
+static PATTERN: LazyLock<Vec<u8>> = LazyLock::new(|| Vec::from_iter(0..251).repeat(21_000));
+static SHORT_PATTERN: LazyLock<Vec<u8>> = LazyLock::new(|| Vec::from_iter(0..251).repeat(4));
+
+impl Filler {
+    pub(crate) fn bytes(self) -> Bytes {
+        // Most runs never need the long pattern, which takes milliseconds to write.
+        let pattern = if self.0 <= SHORT_PATTERN.len() { &SHORT_PATTERN } else { &PATTERN };
+        Bytes::from_static(&pattern[..self.0])
+    }
+
+    pub(crate) fn of(bytes: &[u8]) -> Option<Self> {
+        Some(Self(bytes.len())).filter(|it| it.bytes() == bytes)
+    }
+}
+
+impl Serialize for Filler {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&self.bytes())
+    }
+}
+
+impl<'de> Deserialize<'de> for Filler {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_bytes(Self(0))
+    }
+}
+
+impl Visitor<'_> for Filler {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the pattern")
+    }
+
+    fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<Self, E> {
+        Self::of(bytes).ok_or_else(|| E::custom("the bytes have changed"))
+    }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct State {
+    pub(crate) numbers: Vec<u64>,
+    /// Each term that has had a leader who committed something.
+    pub(crate) terms: BTreeSet<u64>,
+    pub(crate) voters: BTreeSet<u64>,
+    pub(crate) learners: BTreeSet<u64>,
+    /// A change of the voters is half done.
+    pub(crate) is_joint: bool,
+}
+
+/// A state that the scene can look at.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Shared(Arc<Mutex<State>>);
+
+impl Shared {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
+        lock(&self.0)
+    }
+
+    pub(super) fn copy(&self) -> Self {
+        Self(Arc::new(Mutex::new(self.lock().clone())))
+    }
+
+    pub(super) fn to_snapshot(&self, padding: usize) -> Vec<u8> {
+        encode(&(&*self.lock(), Filler(padding)))
+    }
+
+    pub(super) fn restore(&self, snapshot: &[u8]) {
+        let (state, _): (_, Filler) = postcard::from_bytes(snapshot).expect("a whole snapshot");
+        *self.lock() = state;
+    }
+}
+
+pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
+    postcard::to_stdvec(value).expect("postcard carries all values")
+}
+
+/// A panic is a finding already, so it need not poison anything.
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}

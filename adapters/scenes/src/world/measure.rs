@@ -1,0 +1,120 @@
+//! The phases of a run, and what is measured in each.
+
+use super::{Down, World};
+use crate::judge::{Calm, Group, Outcome, limits};
+use crate::net;
+use crate::scene::Scene;
+use crate::trace::{PANICS, WARNINGS, trace};
+use rand::{SeedableRng, rngs::StdRng};
+
+/// Runs a scene. Call this once in a process. `luck` decides the election timeouts and the order of tasks.
+pub(crate) fn run(scene: Scene, on_raftwire: bool, luck: u64) -> Outcome {
+    mad_turmoil::rand::set_rng(StdRng::seed_from_u64(luck));
+    fastrand::seed(luck);
+    let (mut world, mut outcome) = (World::new(scene, on_raftwire), Outcome::default());
+    outcome.down = world.warm_up().err().map(|text| format!("at the start, {text}"));
+    let (begin_ms, first_write, terms) = (world.now_ms, world.clients.writes.len(), world.terms());
+    let (sent_bytes, tasks) = (net::with(|net| net.sent_bytes), world.tasks_per_pair());
+    (world.catch_up_ms, world.needed_bytes) = (0, 0);
+    if outcome.down.is_none() {
+        outcome.down = world.play_all().err();
+    }
+    let end_ms = world.now_ms;
+    world.is_writing = false;
+    outcome.sent_bytes = net::with(|net| net.sent_bytes) - sent_bytes;
+    if outcome.down.is_none() {
+        // A write without a result counts as failed. One second is enough for all others.
+        world.pass(1000);
+    }
+    outcome.elections = world.terms().saturating_sub(terms);
+    outcome.failed_writes = world.clients.failed(first_write);
+    outcome.longest_wait_ms = world.clients.longest_wait_ms(first_write, end_ms);
+    outcome.groups = world.groups().map(|group| world.group(group)).collect();
+    if on_raftwire && outcome.down.is_none() {
+        outcome.calm = world.calm_down(tasks);
+    }
+    let outcome = Outcome {
+        catch_up_ms: world.catch_up_ms,
+        needed_bytes: world.needed_bytes,
+        ghost_writes: world.ghost_writes,
+        duration_ms: end_ms - begin_ms,
+        panic: PANICS.with_borrow(|all| all.first().cloned()),
+        digest: net::with(|net| net.digest),
+        ..outcome
+    };
+    // The process ends anyway, and dropping all tasks takes time.
+    std::mem::forget(world);
+    outcome
+}
+
+impl World {
+    fn warm_up(&mut self) -> Result<(), Down> {
+        for id in 1..=self.scene.nodes {
+            self.place(id);
+            self.publish(id);
+        }
+        (1..=self.scene.nodes).for_each(|id| self.start(id, &[]));
+        self.catch_up()?;
+        self.pass(1500 + fastrand::u64(..500));
+        Ok(())
+    }
+
+    fn play_all(&mut self) -> Result<(), Down> {
+        let scene = self.scene.clone();
+        scene.conditions.iter().for_each(|condition| self.impose(*condition));
+        self.pass(100);
+        for event in &scene.events {
+            self.play(*event).map_err(|text| format!("{text}, in {event:?}"))?;
+            self.pass(1000 + fastrand::u64(..500));
+        }
+        self.catch_up()
+    }
+
+    /// Watches an idle cluster until it is calm. Returns what has happened in the last period.
+    fn calm_down(&mut self, tasks_per_pair: f64) -> Calm {
+        trace!("the events are over");
+        let mut calm = Calm::default();
+        for _ in 0..limits::CALM_PERIODS {
+            net::with(|net| net.dials.clear());
+            WARNINGS.take();
+            self.pass(limits::CALM_PERIOD_MS);
+            // A node dials an old one to learn of its upgrade.
+            let old = Vec::from_iter(self.old_nodes.iter().filter_map(|id| self.nodes.get(id)));
+            let dials = net::with(|net| std::mem::take(&mut net.dials));
+            let has_old = !old.is_empty();
+            let is_needless = |ip: &u16| {
+                !(old.iter().any(|it| it.ip == *ip) || has_old && *ip == super::events::DECOY)
+            };
+            calm = Calm {
+                dials: dials.into_iter().filter(is_needless).collect(),
+                warning: WARNINGS.take().pop(),
+                tasks_per_pair: (tasks_per_pair, self.tasks_per_pair()),
+            };
+            if calm.complaints().is_empty() {
+                break;
+            }
+        }
+        calm
+    }
+
+    /// Most tasks serve one peer, so this figure hardly changes with the number of nodes.
+    fn tasks_per_pair(&self) -> f64 {
+        let tasks: usize = self.nodes.values().map(|process| process.tasks()).sum();
+        trace!("tasks: {:?}", Vec::from_iter(self.nodes.values().map(|it| it.tasks())));
+        tasks as f64 / (self.nodes.len() * self.nodes.len()) as f64
+    }
+
+    /// Counts the terms with a leader in all groups.
+    fn terms(&self) -> u64 {
+        let of_group = |group: usize| {
+            self.nodes.values().map(|it| it.replicas[group].state().lock().terms.len()).max()
+        };
+        self.groups().filter_map(of_group).sum::<usize>() as u64
+    }
+
+    fn group(&self, group: usize) -> Group {
+        let applied =
+            self.nodes.values().map(|it| it.replicas[group].state().lock().numbers.clone());
+        Group { acknowledged: self.clients.acknowledged(group), applied: applied.collect() }
+    }
+}
