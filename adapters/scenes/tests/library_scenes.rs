@@ -24,3 +24,23 @@ fn a_seed_repeats_exactly_and_other_luck_does_not() {
         }
     }
 }
+
+#[test]
+fn restarts_of_a_follower_cause_no_elections() {
+    scenes(&["restarts"]);
+}
+
+#[test]
+fn an_old_process_that_wakes_up_gets_no_entries() {
+    scenes(&["old-pod"]);
+}
+
+#[test]
+fn a_slow_name_server_keeps_no_node_out() {
+    scenes(&["slow-names"]);
+}
+
+#[test]
+fn raft_rs_gets_a_large_entry_over_a_slow_link_without_many_copies() {
+    scenes(&["large-probe"]);
+}

@@ -6,7 +6,8 @@ use crate::net::{self, Ip, Pid};
 use raftwire::buf::Pool;
 use raftwire::tls::Tls;
 use raftwire::transport::{
-    BoxSocket, Dial, DialFuture, PeerUrl, Secret, Transport, TransportConfig, TransportMessage,
+    BoxSocket, Dial, DialFuture, PeerUrl, ResolveFuture, Secret, Transport, TransportConfig,
+    TransportMessage,
 };
 use rcgen::{CertificateParams, KeyPair, PKCS_ED25519};
 use std::io;
@@ -33,7 +34,7 @@ impl Dialer {
         Self { pid: setup.pid, ip: setup.ip, tls: setup.tls.clone() }
     }
 
-    /// Tries each address of a name in turn, as hyper's connector and `TcpDial` do.
+    /// Tries each address of a name in turn, as hyper's connector does.
     pub(super) async fn connect(self, name: String) -> io::Result<BoxSocket> {
         let addresses = net::resolve(name.clone()).await?;
         let part = CONNECT_TIME / u32::try_from(addresses.len()).unwrap_or(1);
@@ -60,6 +61,17 @@ impl Dialer {
 impl Dial for Dialer {
     fn dial(&self, url: &PeerUrl) -> DialFuture {
         Box::pin(self.clone().connect(url.host().to_owned()))
+    }
+
+    fn resolve(&self, url: &PeerUrl) -> Option<ResolveFuture> {
+        Some(Box::pin(net::resolve(url.host().to_owned())))
+    }
+
+    fn dial_at(&self, url: &PeerUrl, address: SocketAddr) -> DialFuture {
+        let (own, name) = (self.clone(), url.host().to_owned());
+        Box::pin(
+            async move { own.encrypt(net::connect(own.pid, own.ip, address).await?, &name).await },
+        )
     }
 }
 

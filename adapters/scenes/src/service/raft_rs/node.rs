@@ -207,7 +207,7 @@ impl Node {
         }
         for id in self.peers.difference(&own) {
             if !self.states.iter().any(|state| members(state).contains(id)) {
-                network.transport().remove_peer(MemberId(*id));
+                network.transport().forget_peer(MemberId(*id));
             }
         }
         self.peers = own;
