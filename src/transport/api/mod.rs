@@ -26,7 +26,7 @@ use crate::transport::connections::context::{Starter, TaskContext};
 use crate::transport::connections::snapshot::{Pacer, SnapshotRequest};
 use crate::transport::peer::peers::Peers;
 use crate::transport::report::stats::PeerStats;
-use crate::transport::send::{Close, Sending};
+use crate::transport::send::{Close, PipelineLane, Sending};
 use crate::transport::settings::config::SNAPSHOT_RATE_MIN;
 use crate::transport::{
     BoxSocket, Burst, MessageHandler, SendError, SentSnapshot, SnapshotBody, TransportConfig,
@@ -149,14 +149,16 @@ impl<M: RaftMessage> Transport<M> {
         &self.config
     }
 
-    /// Returns whether a peer still reads its way to the first `written_bytes` of the stream of appends.
+    /// Returns whether a peer still reads its way to the first `written_bytes` of the stream of appends, or a posted append.
     #[doc(hidden)]
     #[must_use]
     pub fn is_reading_appends(&self, peer: MemberId, written_bytes: u64) -> bool {
         let within = self.config.timeouts.write;
-        self.peers
-            .find(peer)
-            .is_some_and(|it| it.receipts.is_reading_appends(written_bytes, within))
+        self.peers.find(peer).is_some_and(|it| {
+            let has_posted = it.pipeline(PipelineLane::Append).level().bytes > 0;
+            it.receipts.is_reading_appends(written_bytes, within)
+                || (has_posted && it.receipts.is_reading_posts(within))
+        })
     }
 
     /// Returns whether the appends to a peer may be deferred while it is a straggler.

@@ -51,6 +51,10 @@ impl HttpClient {
         let mut client = connect().await.inspect_err(not_connected)?;
         let is_reusable = client.introduce(context, peer.id, url).await;
         record(Finding::of_greeting(is_reusable.as_ref().err(), url.is_tls()));
+        if let Err(ConnectionError::MemberMismatch | ConnectionError::ClusterMismatch) = is_reusable
+        {
+            client.shun_address(true);
+        }
         if is_reusable.inspect_err(|_| client.failed())? { Ok(client) } else { connect().await }
     }
 

@@ -20,7 +20,7 @@ use super::context::TaskContext;
 #[cfg(feature = "compression")]
 use super::packed_request::pack_request;
 use crate::transport::net::client::HttpClient;
-use crate::transport::net::first::first;
+use crate::transport::net::first::{First, first};
 use crate::transport::net::progress::ProgressTimeout;
 use crate::transport::net::receipts::{Flow, Watch};
 use crate::transport::peer::Peer;
@@ -35,7 +35,7 @@ use crate::transport::send::lane::PipelineLane;
 use crate::transport::send::queue::{Next, SendQueue, TakenBatch};
 use crate::transport::send::writer::poll_write;
 use crate::transport::{
-    ConnectionError, Event, PeerUrl, StreamKind, TransportConfig, TransportMessage,
+    ConnectionError, Event, PeerUrl, Redial, StreamKind, TransportConfig, TransportMessage,
 };
 use bytes::Buf;
 use std::borrow::Cow;
@@ -124,22 +124,28 @@ impl<M: TransportMessage> PipelineWriter<M> {
 
     /// Probes the peer until it answers. A peer that is back must get a heartbeat before its election timeout.
     async fn await_return(&self) {
-        let (context, peer) = (&*self.context, &*self.peer);
-        let config = &context.config;
-        let probe = async || {
-            let url = peer.contact().url()?;
-            let mut client = HttpClient::dial(context, peer, &url).await.ok()?;
-            client.get(&probe_request(&url), &config.head, config.timeouts.head).await.ok()
-        };
+        let control = self.peer.pipeline(PipelineLane::Control);
         loop {
-            sleep(config.redial.wait_min / 2).await;
-            if probe().await.is_some_and(|head| head.status == 200) {
-                return peer.contact().responded(Instant::now());
+            sleep(self.context.config.redial.wait_min / 2).await;
+            // If the control lane pauses too, it probes for all lanes.
+            let probes = matches!(self.lane, PipelineLane::Control) || control.is_open();
+            if probes && self.answers_probe().await {
+                return self.peer.contact().responded(Instant::now());
             }
         }
     }
 
-    /// Resolves if the peer has opened a stream, while requests to it hang. Then the appends are given up too.
+    /// Returns whether the peer answers on a new connection.
+    async fn answers_probe(&self) -> bool {
+        let (context, peer, config) = (&*self.context, &*self.peer, &self.context.config);
+        let Some(url) = peer.contact().url() else { return false };
+        let Ok(mut client) = HttpClient::dial(context, peer, &url).await else { return false };
+        let head = client.get(&probe_request(&url), &config.head, config.timeouts.head).await;
+        head.is_ok_and(|head| head.status == 200)
+    }
+
+    /// Resolves if the peer has opened a stream, while requests to it hang. It then ends the lane of the appends, and the
+    /// caller ends this one.
     ///
     /// The first message on a stream waits for the posted ones. Those may wait for seconds at the peer's last address.
     async fn overtaken(&self) {
@@ -151,10 +157,17 @@ impl<M: TransportMessage> PipelineWriter<M> {
         let mut seen = opened(peer);
         loop {
             seen = peer.until(|peer| Some(opened(peer)).filter(|now| *now != seen)).await;
-            let round_trip = peer.probes.stats().round_trip.unwrap_or_default();
-            let patience = self.context.config.redial.wait_min.saturating_add(round_trip * 2);
+            let Redial { wait_min, wait_max } = self.context.config.redial;
+            let hangs = async {
+                sleep(wait_min / 2).await;
+                // A request on a new connection takes longer than one that has begun earlier, unless that one hangs.
+                let round_trip = peer.probes.stats().round_trip;
+                let within = round_trip.map_or(wait_max, |it| wait_min.saturating_add(it * 8));
+                let _ = timeout(within, Box::pin(self.answers_probe())).await;
+                sleep(wait_min / 2).await;
+            };
             if let Some(flushed) = peer.pipeline(self.lane).flush()
-                && timeout(patience, flushed).await.is_err()
+                && let First::Right(()) = first(flushed, hangs).await
                 && peer.queue(kind).is_open()
             {
                 return peer.pipeline(PipelineLane::Append).end_moved();
@@ -177,7 +190,7 @@ pub(crate) struct Attached<M: TransportMessage> {
     client: Option<(HttpClient, Instant)>,
     /// Whether the peer has accepted a message since the lane was opened.
     was_answered: bool,
-    /// The signs of life before the current batch. A later one ends the pause after its failure.
+    /// The value of `Contact::wakes` when the current batch began. If it has grown since, a failure causes no pause.
     wakes: u64,
     /// The process that was behind the address when the connection was last used.
     process: Option<Process>,
@@ -291,9 +304,12 @@ impl<M: TransportMessage> Attached<M> {
             written?.map_err(ConnectionError::Io)?;
         }
         let mut progress = ProgressTimeout::new(config.timeouts.head);
-        let mut watch = Watch::new(Flow::Posted);
+        // All lanes share their receipts. Those for another lane must not excuse the dead connection of a small message.
+        let (mut watch, is_large) = (Watch::new(Flow::Posted), batch.buffer().len() >= 8 << 10);
         let response = poll_fn(|cx| {
-            watch.check(&self.peer.receipts, &client.socket, &mut progress);
+            if is_large {
+                watch.check(&self.peer.receipts, &client.socket, &mut progress);
+            }
             if let Poll::Ready(timeout) = progress.poll_expired(cx) {
                 return Poll::Ready(Err(ConnectionError::ReadTimeout(timeout)));
             }

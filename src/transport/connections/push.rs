@@ -29,7 +29,7 @@ pub(crate) async fn push_streams<M: TransportMessage>(
 ) {
     let is_needless = |peer: &Peer| peer.is_closed() || !peer.contact().lacks_stream(kind);
     let needless = |peer: &Peer| is_needless(peer).then_some(ConnectionError::Replaced);
-    // The peer gets the time of its own longest pause, unless it has needed the last stream too.
+    // At first the peer gets its longest pause to dial. Once it has needed a pushed stream, the next one follows sooner.
     let redial = context.config.redial;
     let mut pause = redial.wait_max;
     loop {

@@ -59,9 +59,9 @@ impl<M: 'static> TaskContext<M> {
         // etcd refuses a member that it does not know. A node of raftwire may have no other way to get an answer.
         let may_stream = membership == Membership::Peer || self.identity.dialect.is_some();
         let peer = self.peers.receiver(from).filter(|_| may_stream);
-        // A remote may have told its address itself, so that address gives it no claim to its id.
+        // Only the streams of a peer are reserved for its own address. A stranger could announce any address for a remote.
         let is_trusted = is_trusted || membership != Membership::Peer;
-        peer.map_or(membership, |peer| peer.contact().admit(claim, is_trusted))
+        peer.map_or(membership, |peer| peer.contact().admit(claim, is_trusted, Instant::now()))
     }
 }
 

@@ -61,13 +61,16 @@ impl<M> GroupRouter<M> {
         Self { groups: RwLock::default(), fallback: Some(fallback) }
     }
 
-    /// Sets the handler of a group, and returns the one that it had. The snapshots that arrive for that one fail.
+    /// Sets the handler of a group, and returns the one that it had.
     pub fn insert(
         &self,
         group: GroupId,
         handler: Arc<dyn MessageHandler<M>>,
     ) -> Option<Arc<dyn MessageHandler<M>>> {
-        self.write().insert(group, (handler, OnceLock::new())).map(|(old, _)| old)
+        let mut groups = self.write();
+        let (old, end) = groups.remove(&group).unzip();
+        groups.insert(group, (handler, end.unwrap_or_default()));
+        old
     }
 
     /// Removes and returns the handler of a group. On another thread, it may still get a last call.

@@ -67,11 +67,11 @@ impl HttpClient {
     /// Reports that the peer has not answered on this connection. See [`Way::failed`].
     pub(crate) fn failed(&self) {
         self.way.iter().for_each(Way::failed);
-        self.shun_address();
+        self.shun_address(false);
     }
 
-    fn shun_address(&self) {
-        self.place.iter().for_each(|(name, address)| name.failed(*address));
+    pub(crate) fn shun_address(&self, is_wrong: bool) {
+        self.place.iter().for_each(|(name, address)| name.failed(*address, is_wrong));
     }
 
     /// Returns the head of a request as this connection needs it.
@@ -121,8 +121,8 @@ impl HttpClient {
         }
         let parsed = ResponseHead::parse(&self.received, limits)?;
         // The name may have an address of another member or cluster.
-        if parsed.as_ref().is_some_and(|(head, _)| head.status >= 400 && head.status != 401) {
-            self.shun_address();
+        if parsed.as_ref().is_some_and(|(head, _)| head.status == 412) {
+            self.shun_address(true);
         }
         // Each refusal by a peer has one of these headers. etcd sends neither for an unknown path.
         if let Some((head, _)) = &parsed

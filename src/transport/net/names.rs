@@ -1,7 +1,7 @@
 //! Looks up host names, and chooses among their addresses.
 //!
 //! - A lookup has its own task, so a slow answer is not lost with the dial that has asked for it.
-//! - While a lookup is slow, a dial tries the addresses of the last one.
+//! - While a lookup is slow, a dial tries the addresses of the last one. It also asks again, because a query may be lost.
 //! - An address at which the peer was not found is tried last.
 
 use super::first::{First, first};
@@ -26,11 +26,18 @@ const GUESS_PAUSE: Duration = Duration::from_millis(50);
 /// A lookup that fails later than this has found no name server. So the addresses of the last one stay.
 const LOOKUP_ANSWER_MAX: Duration = Duration::from_secs(1);
 
+/// How long a lookup runs before another one starts beside it, and how many may run for one name.
+const LOOKUP_REPEAT: Duration = Duration::from_secs(2);
+const LOOKUPS_MAX: usize = 4;
+
 /// Ends a resolver that hangs. The one of glibc gives up after 30 s with three servers.
 const LOOKUP_MAX: Duration = Duration::from_secs(60);
 
 /// How long a dial waits for one address before it also tries the next. RFC 8305 has the same delay.
 const ADDRESS_HEAD_START: Duration = Duration::from_millis(250);
+
+/// The same, if another member has answered at the next address. That one may be nearer than the right one.
+const WRONG_HEAD_START: Duration = Duration::from_secs(1);
 
 /// How many names are remembered. Strangers can announce any number of them.
 const NAMES_MAX: usize = 1024;
@@ -41,34 +48,43 @@ pub(crate) struct Names(Arc<Mutex<Vec<Name>>>);
 
 /// What is known about the host name of one URL.
 #[derive(Clone, Debug)]
-pub(crate) struct Name(Arc<(PeerUrl, Mutex<State>)>);
+pub(crate) struct Name(Arc<(PeerUrl, watch::Sender<State>)>);
 
 #[derive(Debug, Default)]
 struct State {
-    addresses: Vec<SocketAddr>,
-    /// The addresses at which a dial has failed, oldest failure first.
-    failed: Vec<SocketAddr>,
-    /// The start of the last lookup, and its outcome.
-    lookup: Option<(Instant, Outcome)>,
+    /// The addresses in the order of their dials, and whether another member has answered at each.
+    addresses: Vec<(SocketAddr, bool)>,
+    /// When each running lookup began, oldest first.
+    running: Vec<Instant>,
+    /// When the lookup began that has answered last, and its error.
+    answer: Option<(Instant, Option<io::Error>)>,
+    answers: u64,
 }
 
-type Outcome = watch::Receiver<Option<io::Result<()>>>;
+/// Counts a lookup as running. Its task may be dropped with its runtime.
+struct Running(Name, Instant);
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.0.change(|state| state.running.retain(|began| *began != self.1));
+    }
 }
 
 impl Names {
+    fn all(&self) -> MutexGuard<'_, Vec<Name>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Returns the addresses of the last lookup of `url`, if there was one.
     pub(crate) fn addresses(&self, url: &PeerUrl) -> Vec<SocketAddr> {
-        lock(&self.0).iter().rfind(|name| name.0.0 == *url).map(Name::addresses).unwrap_or_default()
+        self.all().iter().rfind(|name| name.0.0 == *url).map(Name::addresses).unwrap_or_default()
     }
 
     pub(crate) fn of(&self, url: &PeerUrl) -> Name {
-        let mut names = lock(&self.0);
+        let mut names = self.all();
         let name = match names.iter().rposition(|name| name.0.0 == *url) {
             Some(at) => names.remove(at),
-            None => Name(Arc::new((url.clone(), Mutex::default()))),
+            None => Name(Arc::new((url.clone(), watch::Sender::default()))),
         };
         if names.len() >= NAMES_MAX {
             names.remove(0);
@@ -79,36 +95,39 @@ impl Names {
 }
 
 impl Name {
-    fn state(&self) -> MutexGuard<'_, State> {
-        lock(&self.0.1)
+    fn state(&self) -> watch::Ref<'_, State> {
+        self.0.1.borrow()
     }
 
+    fn change(&self, change: impl FnOnce(&mut State)) {
+        self.0.1.send_modify(change);
+    }
+
+    /// Returns the addresses of the last lookup, sorted.
     fn addresses(&self) -> Vec<SocketAddr> {
-        self.state().addresses.clone()
+        let mut addresses = Vec::from_iter(self.state().addresses.iter().map(|it| it.0));
+        addresses.sort();
+        addresses
     }
 
-    /// Lets later dials try all other addresses first.
-    pub(crate) fn failed(&self, address: SocketAddr) {
-        let mut state = self.state();
-        state.failed.retain(|it| *it != address);
-        if state.addresses.contains(&address) {
-            state.failed.push(address);
-        }
+    /// Lets later dials try all other addresses first. `is_wrong` says that another member has answered there.
+    pub(crate) fn failed(&self, address: SocketAddr, is_wrong: bool) {
+        self.change(|state| {
+            if let Some(at) = state.addresses.iter().position(|it| it.0 == address) {
+                let (_, was_wrong) = state.addresses.remove(at);
+                state.addresses.push((address, is_wrong || was_wrong));
+            }
+        });
     }
 
     /// Connects to one of the addresses that `resolve` finds. Returns that address too.
     pub(crate) async fn connect<F: Future<Output = io::Result<BoxSocket>>>(
         &self,
-        resolve: ResolveFuture,
+        resolve: impl Fn() -> Option<ResolveFuture>,
         dial: impl Fn(SocketAddr) -> F,
     ) -> io::Result<(BoxSocket, SocketAddr)> {
-        let (began, mut outcome) = self.look_up(resolve);
-        let mut answer = pin!(async move {
-            match outcome.wait_for(Option::is_some).await.as_deref() {
-                Ok(Some(Err(error))) => Err(io::Error::new(error.kind(), error.to_string())),
-                _ => Ok(()),
-            }
-        });
+        let began = self.state().running.first().copied().unwrap_or_else(Instant::now);
+        let mut answer = pin!(self.next_answer(resolve));
         let known = self.addresses();
         if known.is_empty() {
             answer.await?;
@@ -135,63 +154,44 @@ impl Name {
         self.try_addresses(&dial).await
     }
 
-    /// Starts a lookup, unless one runs. Returns when it began, and its outcome.
-    fn look_up(&self, resolve: ResolveFuture) -> (Instant, Outcome) {
-        let mut state = self.state();
-        let runs = |it: &&(Instant, Outcome)| it.1.has_changed().is_ok() && it.1.borrow().is_none();
-        if let Some(running) = state.lookup.as_ref().filter(runs) {
-            return running.clone();
+    /// Waits until any lookup answers, and starts lookups meanwhile.
+    async fn next_answer(&self, resolve: impl Fn() -> Option<ResolveFuture>) -> io::Result<()> {
+        let (before, mut changes) = (self.state().answers, self.0.1.subscribe());
+        loop {
+            let (now, mut is_due) = (Instant::now(), false);
+            self.change(|state| {
+                let is_late = state.running.last().is_none_or(|last| now - *last >= LOOKUP_REPEAT);
+                is_due = is_late && state.running.len() < LOOKUPS_MAX;
+                state.running.extend(is_due.then_some(now));
+            });
+            if let Some((running, lookup)) = is_due.then(|| (Running(self.clone(), now), resolve()))
+            {
+                tokio::spawn(running.look_up(lookup.ok_or(ErrorKind::NotFound)?));
+            }
+            let answered = timeout(LOOKUP_REPEAT, changes.wait_for(|it| it.answers != before));
+            if let Ok(Ok(state)) = answered.await {
+                let error = state.answer.as_ref().and_then(|(_, error)| error.as_ref());
+                return error.map_or(Ok(()), |it| Err(io::Error::new(it.kind(), it.to_string())));
+            }
         }
-        let (name, began, (sender, outcome)) = (self.clone(), Instant::now(), watch::channel(None));
-        state.lookup = Some((began, outcome.clone()));
-        drop(state);
-        tokio::spawn(async move {
-            let late = |_| io::Error::new(ErrorKind::TimedOut, "the name server does not answer");
-            let found = timeout(LOOKUP_MAX, resolve).await.map_err(late).and_then(|it| it);
-            let outcome = match found {
-                Err(error) if began.elapsed() > LOOKUP_ANSWER_MAX => Err(error),
-                found => {
-                    name.set(found.as_ref().cloned().unwrap_or_default());
-                    found.map(drop)
-                }
-            };
-            sender.send_replace(Some(outcome));
-        });
-        (began, outcome)
     }
 
-    /// Keeps the order of the known addresses, so that all dials reach the same process if a name server rotates them.
-    fn set(&self, mut addresses: Vec<SocketAddr>) {
-        let state = &mut *self.state();
-        let rank = |it: &SocketAddr| state.addresses.iter().position(|known| known == it);
-        addresses.sort_by_key(|it| rank(it).unwrap_or(usize::MAX));
-        addresses.dedup();
-        state.failed.retain(|it| addresses.contains(it));
-        state.addresses = addresses;
-    }
-
-    /// Tries all addresses. One that has failed before gets its turn only after all earlier ones have failed again.
+    /// Tries all addresses. Each has a head start on the next one.
     async fn try_addresses<F: Future<Output = io::Result<BoxSocket>>>(
         &self,
         dial: &impl Fn(SocketAddr) -> F,
     ) -> io::Result<(BoxSocket, SocketAddr)> {
-        let (mut waiting, failed) = {
-            let state = self.state();
-            (state.addresses.clone(), state.failed.clone())
-        };
-        waiting.retain(|it| !failed.contains(it));
-        let mut waiting = waiting.into_iter().chain(failed.iter().copied()).peekable();
+        let mut waiting = self.state().addresses.clone().into_iter().peekable();
         let mut error = io::Error::new(ErrorKind::NotFound, "the host name has no address");
         let (mut running, mut head_start) = (Vec::new(), pin!(sleep(ADDRESS_HEAD_START)));
         poll_fn(|cx| {
             loop {
-                let mut is_due = |it: &SocketAddr| {
-                    running.is_empty()
-                        || (!failed.contains(it) && head_start.as_mut().poll(cx).is_ready())
-                };
-                if let Some(address) = waiting.next_if(&mut is_due) {
+                let is_due = |_: &_| running.is_empty() || head_start.as_mut().poll(cx).is_ready();
+                if let Some((address, _)) = waiting.next_if(is_due) {
                     running.push((address, Box::pin(dial(address))));
-                    head_start.as_mut().reset(Instant::now() + ADDRESS_HEAD_START);
+                    let is_wrong = waiting.peek().is_some_and(|(_, is_wrong)| *is_wrong);
+                    let time = if is_wrong { WRONG_HEAD_START } else { ADDRESS_HEAD_START };
+                    head_start.as_mut().reset(Instant::now() + time);
                     continue;
                 }
                 let ended = running.iter_mut().enumerate().find_map(|(at, (_, dial))| {
@@ -209,16 +209,42 @@ impl Name {
                 let (address, _) = running.remove(at);
                 match dialed {
                     Ok(socket) => {
-                        running.iter().take(at).for_each(|(slower, _)| self.failed(*slower));
+                        running.iter().take(at).for_each(|(slower, _)| self.failed(*slower, false));
                         return Poll::Ready(Ok((socket, address)));
                     }
                     // A fault of TLS says more than a closed port at another address.
                     Err(_) if error.kind() == ErrorKind::InvalidData => {}
                     Err(last) => error = last,
                 }
-                self.failed(address);
+                self.failed(address, false);
             }
         })
         .await
+    }
+}
+
+impl Running {
+    async fn look_up(self, lookup: ResolveFuture) {
+        let late = |_| io::Error::new(ErrorKind::TimedOut, "the name server does not answer");
+        let found = timeout(LOOKUP_MAX, lookup).await.map_err(late).and_then(|it| it);
+        let Self(name, began) = &self;
+        name.change(|state| {
+            if state.answer.as_ref().is_some_and(|(later, _)| later > began) {
+                return;
+            }
+            // The known addresses keep their order. So all dials reach the same process if a name server rotates them.
+            if found.is_ok() || began.elapsed() <= LOOKUP_ANSWER_MAX {
+                let addresses = found.as_deref().unwrap_or_default();
+                state.addresses.retain(|(known, _)| addresses.contains(known));
+                for address in addresses {
+                    if state.addresses.iter().all(|(known, _)| known != address) {
+                        state.addresses.push((*address, false));
+                    }
+                }
+            }
+            // An earlier lookup that still runs has lost its query. It must not hold up the next ones.
+            state.running.retain(|other| other > began);
+            (state.answer, state.answers) = (Some((*began, found.err())), state.answers + 1);
+        });
     }
 }

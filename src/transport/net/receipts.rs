@@ -90,6 +90,11 @@ impl Receipts {
         }
     }
 
+    /// Whether a receipt for posted messages has come `within` this time.
+    pub(crate) fn is_reading_posts(&self, within: Duration) -> bool {
+        self.confirmed().times[Flow::Posted as usize].is_some_and(|at| at.elapsed() < within)
+    }
+
     /// Whether a receipt for appends has come `within` this time, and has confirmed less than `written_bytes`.
     pub(crate) fn is_reading_appends(&self, written_bytes: u64, within: Duration) -> bool {
         let Confirmed { times, append_bytes, earlier_bytes } = *self.confirmed();

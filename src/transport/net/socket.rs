@@ -172,8 +172,8 @@ pub trait Dial: Send + Sync + 'static {
     /// Looks up the host name of `url`. With `None`, the default, the transport calls [`dial`](Self::dial).
     ///
     /// Otherwise it calls [`dial_at`](Self::dial_at). It then waits for a slow lookup, tries the last known addresses
-    /// meanwhile, and passes over an address at which another server answers. It polls one lookup of a name at a time, and
-    /// drops the others.
+    /// meanwhile, and passes over an address at which another server answers. It drops the futures that it does not need
+    /// without polling them, so begin the lookup within the future.
     fn resolve(&self, url: &PeerUrl) -> Option<ResolveFuture> {
         let _ = url;
         None
@@ -317,14 +317,17 @@ impl TcpDial {
 impl Dial for TcpDial {
     fn dial(&self, url: &PeerUrl) -> DialFuture {
         let (url, dialer) = (url.clone(), self.clone());
-        let Some(lookup) = self.resolve(&url) else {
+        if url.hosts_to_look_up().is_empty() {
             let ip = url.host().parse::<IpAddr>().ok().filter(|_| !url.is_unix());
             let address = ip.map(|ip| SocketAddr::new(ip, url.port()));
             return Box::pin(dialer.open(url, address));
-        };
+        }
         Box::pin(async move {
             let name = dialer.names.of(&url);
-            Ok(name.connect(lookup, |address| dialer.dial_at(&url, address)).await?.0)
+            Ok(name
+                .connect(|| dialer.resolve(&url), |address| dialer.dial_at(&url, address))
+                .await?
+                .0)
         })
     }
 

@@ -131,6 +131,10 @@ impl Peers {
         let is_peer = members.rename(id, naming).is_some_and(Standing::is_peer);
         if !was_peer {
             let mut contact = peer.contact();
+            // A removed process may still run, and read the streams of the id that is added again.
+            if contact.has_streams() {
+                contact.move_to(urls);
+            }
             contact.set_urls(urls);
             contact.add_former_urls(former_urls.unwrap_or_default());
         }

@@ -30,6 +30,9 @@ const REPEAT_BYTES_MIN: usize = 256;
 /// The checks for the same entries become rarer, down to one for this many repeats.
 const REPEATS_PER_CHECK_MAX: u32 = 16;
 
+/// Answers cause the repeats. If so many come without a message in between, the append is sent whole.
+const UNHEARD_REPEATS_MAX: u32 = 16;
+
 /// How many replicas of one peer are remembered. Groups end without notice. Forgetting a replica costs at most a copy.
 const REPLICAS_MAX: usize = 1 << 16;
 
@@ -73,6 +76,8 @@ struct Run {
     rejected_min: u64,
     /// How many repeats have come since the last new entry.
     repeats: u32,
+    /// How many messages the peer had sent at the last repeat, and how many repeats have come since the last message.
+    heard: (u64, u32),
 }
 
 impl Repeats {
@@ -121,6 +126,7 @@ impl Repeats {
         let sent = if known == 0
             || !self.are_expected.load(Relaxed)
             || is_small::<M>(entries.iter().take(known))
+            || (!continues && run.is_unheard(peer))
         {
             send(append, sending)
         } else if known < entries.len() {
@@ -194,6 +200,17 @@ impl Run {
         }
         self.offered = end;
         continues
+    }
+
+    /// Counts a repeat, and returns whether the peer's answers seem to bypass the transport, on an old network.
+    ///
+    /// The transport then cannot see the rejection of a check.
+    fn is_unheard(&mut self, peer: &Peer) -> bool {
+        let messages = peer.counters(StreamKind::Message).received_count();
+        let messages = messages + peer.pipeline_counters.received_count();
+        let (before, repeats) = self.heard;
+        self.heard = (messages, if messages == before { repeats.wrapping_add(1) } else { 1 });
+        self.heard.1.is_multiple_of(UNHEARD_REPEATS_MAX)
     }
 
     /// Counts a repeat, and returns whether a check replaces it.

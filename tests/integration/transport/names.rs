@@ -167,3 +167,29 @@ async fn a_successor_need_not_wait_until_the_streams_of_a_dead_host_time_out() {
     assert_eq!(new.recorder.messages().len(), 2);
     assert_open(&one, &new);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_query_does_not_hold_up_the_next_one() {
+    let (names, back) = (Names::default(), Network::default());
+    names.set(&[], 30_000);
+    let (one, _two) = (names.start_one(&[&back]), names.start(2, 1, &back));
+    settle().await;
+    names.set(&[1], 1);
+    assert!(time_to_streams(&one).await < ms(2010));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_name_may_return_to_a_process_that_it_has_left() {
+    let (names, back) = (Names::default(), Network::default());
+    names.set(&[1], 1);
+    let (one, first) = (names.start_one(&[&back]), names.start(2, 1, &back));
+    sleep(ms(2000)).await;
+    names.set(&[2], 1);
+    let second = names.start(2, 2, &back);
+    for (host, expected) in [(2, [0, 1]), (1, [1, 0])] {
+        names.set(&[host], 1);
+        sleep(ms(8000)).await;
+        one.send_and_settle(&[append(1, &[1])]).await;
+        assert_eq!([&first, &second].map(|it| it.recorder.messages().len()), expected);
+    }
+}

@@ -118,3 +118,19 @@ async fn an_adopted_leader_is_forgotten_after_its_end_unless_it_is_named() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_forgotten_process_gets_nothing_once_its_id_has_another_address() {
+    let network = Network::default();
+    let [one, old] = [1, 2].map(|id| start(id, &network));
+    old.transport.add_peer(ONE, &[url("one")]).unwrap();
+    sleep(ms(3000)).await;
+    let new = Member::with(2, &network, |it| own_dialect(it, "new"));
+    network.set(&url("new"), Endpoint::Member(new.transport.clone()));
+    one.transport.set_peer(TWO, &[url("new")]).unwrap();
+    for _ in 0..50 {
+        one.send_all(&[append(1, &[1])]);
+        sleep(ms(200)).await;
+    }
+    assert_eq!([&old, &new].map(|it| it.recorder.messages().len()), [0, 50]);
+}

@@ -473,6 +473,10 @@ async fn a_member_that_cannot_wait_still_sends_and_receives() {
         });
         send(&one, slowly_built).outcome().await.unwrap();
         assert!(two.recorder.databases() == [Ok(database(2 << 20))], "{waits:?}");
+        // A reader that hangs must not keep its place for ever.
+        let start = Instant::now();
+        send(&one, pausing(&[0, 1000])).outcome().await.unwrap_err();
+        assert!(start.elapsed() < ms(60_000), "{waits:?}");
     }
 }
 

@@ -95,7 +95,7 @@ enum News {
 /// Whose ban a membership lifts, among the nodes that it names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lifts {
-    /// The membership is not new. The application may have banned a node because of a later one.
+    /// The membership is not new. It may be older than the removal of a banned node.
     None,
     /// A joint membership still names the voters that are leaving.
     Added,
@@ -161,6 +161,7 @@ impl Directory {
             known.is_added = true;
             known.leave_old_addresses();
             self.add_address(member, known, address);
+            self.lift_ban(member, known);
             self.update_peer(member, known)
         })
     }
@@ -226,8 +227,8 @@ impl Directory {
                 return Ok(member);
             }
             // The transport forgets a node that no group needs.
-            let may_be_forgotten = || !known.is_needed() && !self.transport.is_banned(member);
-            if !known.urls.is_empty() && (!known.is_remote || may_be_forgotten()) {
+            let may_be_unknown = !known.is_remote || !known.is_needed();
+            if may_be_unknown && !known.urls.is_empty() && !self.transport.is_banned(member) {
                 self.set_remote(member, known);
             }
             match &known.fault {
@@ -293,18 +294,27 @@ impl Directory {
                 false => known.groups.remove(&group),
             };
             let lifts = lifts == Lifts::All || (lifts == Lifts::Added && before.is_none());
-            if is_named && lifts && self.transport.is_banned(member) {
-                self.transport.forget_peer(member);
-                known.is_remote = false;
+            if is_named && lifts {
+                self.lift_ban(member, known);
             }
             if is_named || before.is_some() {
                 self.tell_need(member, known);
             }
-            // While the transport has the node, a new address must count as a move.
             let is_kept = known.is_added || known.clients > 0 || !known.groups.is_empty();
+            // Another group may have named the node, and be about to report its membership.
             let is_elsewhere = before.is_none() && known.named.keys().any(|other| *other != group);
+            // While the transport has the node, a new address must count as a move.
             is_kept || is_elsewhere || self.transport.peer(member).is_some()
         });
+    }
+
+    fn lift_ban(&self, member: MemberId, known: &mut Known) {
+        match self.transport.is_banned(member) {
+            false => {}
+            true if known.urls.is_empty() => self.transport.forget_peer(member),
+            // The transport then remembers the address of the banned process, which may still run.
+            true => self.set_remote(member, known),
+        }
     }
 
     fn tell_need(&self, member: MemberId, known: &mut Known) {

@@ -28,6 +28,8 @@ struct Pair {
     turns: u32,
     /// The follower's application drops the first append that has this entry.
     loses: Option<u64>,
+    /// The follower answers on an old network.
+    bypasses: bool,
 }
 
 impl Pair {
@@ -38,6 +40,10 @@ impl Pair {
             let host = Host::start(id, |it| {
                 links.configure(it);
                 it.has_groups = way == Way::Replicas;
+                if way == Way::Posted {
+                    // The leader waits this long before it pushes streams.
+                    it.redial.wait_max = Duration::from_secs(3600);
+                }
             });
             links.plug(id, host.network.transport());
             host.network.set_replica(replica(3 - id), MemberId(3 - id)).unwrap();
@@ -52,7 +58,7 @@ impl Pair {
         let leader = if way == Way::Posted { 9 } else { 1 };
         nodes[1].host.network.set_peer(1, Links::address(leader)).unwrap();
         sleep(Duration::from_millis(200)).await;
-        let mut pair = Self { links, nodes, turns: 0, loses: None };
+        let mut pair = Self { links, nodes, turns: 0, loses: None, bypasses: false };
         pair.catch_up().await;
         while pair.nodes[0].raw.raft.prs().get(replica(2)).unwrap().matched == 0 {
             pair.turn().await;
@@ -85,6 +91,9 @@ impl Pair {
             if message.msg_type != MsgAppend || self.loses.take_if(has).is_none() {
                 follower.raw.step(message).unwrap();
             }
+        }
+        if self.bypasses {
+            follower.raw.raft.msgs.drain(..).for_each(|answer| leader.raw.step(answer).unwrap());
         }
         follower.turn();
         sleep(TURN).await;
@@ -181,4 +190,13 @@ async fn a_stream_takes_over_a_posted_backlog() {
     pair.nodes[1].host.network.set_peer(1, Links::address(1)).unwrap();
     pair.catch_up().await;
     assert!(pair.sent_mib() <= 32, "{} MiB", pair.sent_mib());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_append_is_repeated_although_the_transport_sees_no_answer() {
+    let mut pair = Pair::start(Way::Streams, MIB, 0).await;
+    pair.report_unreachable();
+    pair.propose(1, 4 << 10);
+    (pair.loses, pair.bypasses) = (Some(pair.nodes[0].raw.raft.raft_log.last_index()), true);
+    assert!(pair.catch_up().await < 3.0);
 }

@@ -107,6 +107,7 @@ pub(super) async fn send<M: TransportMessage>(
         waits: opened.waits,
         window: 1,
         part_time: Duration::ZERO,
+        reading_since: None,
         broken_since: None,
         #[cfg(feature = "compression")]
         packer: opened.packer,
@@ -171,6 +172,8 @@ struct Sender<'a, M> {
     /// How many bytes were read from the body.
     offset: u64,
     unanswered: VecDeque<Part>,
+    /// When the sender has begun to wait for the next part of the body.
+    reading_since: Option<Instant>,
     waits: bool,
     /// How many parts may be unanswered. It is 0 while the peer is busy.
     window: usize,
@@ -215,16 +218,26 @@ impl<M: TransportMessage> Sender<'_, M> {
                 self.write_wait(&mut client, url).await.map_err(Failure::Broken)?;
                 let is_ready = self.read_response(&mut client, None, false).await?;
                 self.window = if is_ready { self.window.max(1) } else { 0 };
+            } else if self.reading_since.is_some_and(|since| since.elapsed() >= self.stall_max()) {
+                return Err(Failure::Final(ConnectionError::WriteTimeout(self.stall_max())));
             }
         }
+    }
+
+    /// Returns how long the body may stall if the peer cannot be told to wait. By then that peer has given up.
+    fn stall_max(&self) -> Duration {
+        let timeouts = &self.target.context.config.timeouts;
+        timeouts.read * 4 + timeouts.resume
     }
 
     /// Returns false if the body has no part yet, and it is time to tell that to the peer.
     async fn read_part(&mut self) -> Result<bool, ConnectionError> {
         let within = self.target.context.config.timeouts.heartbeat;
+        self.reading_since.get_or_insert_with(Instant::now);
         let Ok(piece) = timeout(within, poll_fn(|cx| self.pieces.poll_next(cx))).await else {
             return Ok(false);
         };
+        self.reading_since = None;
         let piece = piece?;
         let checksum = piece.checksum.unwrap_or_default();
         let head = PartHead { id: self.id, offset: self.offset, checksum };

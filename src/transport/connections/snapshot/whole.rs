@@ -67,7 +67,7 @@ pub(super) async fn send<M: TransportMessage>(
     let Target { context, peer, group } = *target;
     let config = &context.config;
     let (uses_threads, pacer) = (config.snapshot_limits.uses_threads, &*context.pacer);
-    let length = body.bytes;
+    let (length, waits) = (body.bytes, config.snapshot_limits.waits);
     let database = match (body.source, length) {
         (Source::File(file), Some(bytes)) if uses_threads && pacer.rate().is_none() => {
             Database::File(file, bytes)
@@ -76,13 +76,15 @@ pub(super) async fn send<M: TransportMessage>(
             let body = SnapshotBody { source, bytes };
             let mut pieces = Pieces::new(None, body, pacer.piece_bytes(), uses_threads);
             // The first piece may take long, and the peer's timeout for the request would run meanwhile.
-            pieces.prepare().await;
+            if waits {
+                pieces.prepare().await;
+            }
             Database::Pieces(pieces)
         }
     };
     let client = HttpClient::dial(context, peer, url).await?;
     let progress = ProgressTimeout::new(config.timeouts.write);
-    let mut request = RequestWriter { client, progress, pacer };
+    let mut request = RequestWriter { client, progress, pacer, waits };
     let head = snapshot_head(&context.identity, (peer.id, group), url);
     let written = request.write_all(&head, envelope, database, length).await;
     // A proxy may pass streams, and cut large requests.
@@ -117,6 +119,8 @@ struct RequestWriter<'a> {
     client: HttpClient,
     progress: ProgressTimeout,
     pacer: &'a Pacer,
+    /// Whether the body may stall for any time.
+    waits: bool,
 }
 
 impl RequestWriter<'_> {
@@ -197,7 +201,8 @@ impl RequestWriter<'_> {
         let mut written = 0;
         loop {
             let piece = poll_fn(|cx| match pieces.poll_next(cx) {
-                Poll::Pending => self.poll_answered(cx).map(Err),
+                Poll::Pending if self.waits => self.poll_answered(cx).map(Err),
+                Poll::Pending => self.poll_stopped(cx).map(Err),
                 read => read,
             });
             let piece = piece.await?.bytes;
@@ -333,7 +338,7 @@ mod tests {
         let (socket, mut peer) = tokio::io::duplex(1 << 10);
         let (client, pacer) = (HttpClient::new(Box::new(socket)), Pacer::new(None));
         let progress = ProgressTimeout::new(Duration::from_secs(60));
-        let mut request = RequestWriter { client, progress, pacer: &pacer };
+        let mut request = RequestWriter { client, progress, pacer: &pacer, waits: true };
         let pieces = Pieces::new(None, SnapshotBody::new(&b"db"[..], 2), 2, false);
         request.write_all(b"", envelope, Database::Pieces(pieces), Some(2)).await.unwrap();
         drop(request);

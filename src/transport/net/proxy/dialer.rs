@@ -59,12 +59,12 @@ impl Dialer {
         &self,
         url: &PeerUrl,
     ) -> io::Result<(BoxSocket, Option<(Name, SocketAddr)>)> {
-        let Some(lookup) = self.dial.resolve(url) else {
+        if self.dial.resolve(url).is_none() {
             return Ok((self.in_time(url.is_tls(), self.dial.dial(url)).await?, None));
-        };
+        }
         let name = self.names.of(url);
         let dial = |address| self.in_time(url.is_tls(), self.dial.dial_at(url, address));
-        let (socket, address) = Box::pin(name.connect(lookup, dial)).await?;
+        let (socket, address) = Box::pin(name.connect(|| self.dial.resolve(url), dial)).await?;
         Ok((socket, Some((name, address))))
     }
 

@@ -300,33 +300,31 @@ impl Contact {
 /// What the peer does.
 impl Contact {
     /// Decides whether the sender of a request may open a stream.
-    pub(crate) fn admit(&mut self, claim: &Claim, is_trusted: bool) -> Membership {
+    pub(crate) fn admit(&mut self, claim: &Claim, is_trusted: bool, now: Instant) -> Membership {
+        if self.is_superseded(claim.process) {
+            self.effects.has_changed |= self.occupant.doubt_rarely(now);
+            return Membership::Moved;
+        }
         let is_connected = self.has_reader(|reader| self.addresses.has_address(reader));
         let answers = self.count(Role::Dialed) > 0;
-        let is_occupant = answers && claim.process.is_some() && claim.process == self.process();
+        let is_occupant = answers && claim.process == self.process();
+        // A sender that announces another URL may have moved there, unknown to this member. So it is no rival.
+        let is_second = answers && self.process().is_some() && self.addresses.may_name(&claim.urls);
         let is_at_old_address = claim.from.is_some_and(|from| self.addresses.has_lost(from));
         let is_rival = match claim.process {
-            // A process under another name may have moved there, unknown to this member. It must get its answers.
-            Some(_) => {
-                let has_our_name = self.addresses.may_name(&claim.urls);
-                let is_second = answers && self.process().is_some() && has_our_name;
-                !is_occupant && (is_second || is_at_old_address)
-            }
-            None => is_connected && is_at_old_address,
+            Some(_) => !is_occupant && (is_second || is_at_old_address),
+            None => is_second || (is_connected && is_at_old_address),
         };
         // The peer may have moved back, so a former address counts only while another process answers.
         let is_replaced = answers && self.addresses.announces_other_than(&claim.urls);
         let verdict = match () {
-            () if self.is_superseded(claim.process) => return Membership::Moved,
             () if is_connected && !is_trusted => Membership::ConnectedElsewhere,
             () if is_replaced => return Membership::Moved,
             () if is_rival => Membership::Moved,
             () => return Membership::Peer,
         };
         // The sender may be the successor, while the streams of a dead process still look open.
-        if claim.process.is_some() && !is_occupant {
-            self.effects.has_changed |= self.occupant.doubt();
-        }
+        self.effects.has_changed |= !is_occupant && self.occupant.doubt();
         verdict
     }
 
@@ -350,7 +348,7 @@ impl Contact {
     pub(crate) fn stream_opened(&mut self, role: Role, kind: StreamKind, now: Instant) -> u64 {
         let at = kind as usize;
         let hears = self.count(Role::Dialed) + self.count(Role::Pushed) > 0;
-        // A dial that began before this stream says nothing about the peer.
+        // An outgoing stream alone shows that the peer is back. The timeout of an earlier dial must not end it.
         self.was_heard = role != Role::Outgoing || hears;
         self.open[role as usize][at] += 1;
         self.opened[role as usize][at] += 1;

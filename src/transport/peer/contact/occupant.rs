@@ -6,9 +6,14 @@
 use crate::transport::PeerUrl;
 use crate::transport::protocol::identity::Process;
 use std::net::IpAddr;
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// How many earlier processes are remembered.
 const SUPERSEDED_MAX: usize = 8;
+
+/// How often the address is checked for a superseded process that keeps asking.
+const RECHECK_PERIOD: Duration = Duration::from_secs(5);
 
 /// What a request tells about its sender.
 #[derive(Clone, Debug, Default)]
@@ -29,6 +34,8 @@ pub(super) struct Occupant {
     superseded: Vec<Process>,
     /// Another process may have taken the address.
     pub(super) is_doubted: bool,
+    /// When a superseded process has last caused a doubt.
+    last_rare_doubt: Option<Instant>,
 }
 
 impl Occupant {
@@ -50,6 +57,15 @@ impl Occupant {
 
     pub(super) fn has_superseded(&self, process: Process) -> bool {
         self.superseded.contains(&process)
+    }
+
+    /// Does what [`doubt`](Self::doubt) does, at a limited rate. A name seldom returns to an earlier process.
+    pub(super) fn doubt_rarely(&mut self, now: Instant) -> bool {
+        let is_due = self.last_rare_doubt.is_none_or(|last| now - last >= RECHECK_PERIOD);
+        if is_due {
+            self.last_rare_doubt = Some(now);
+        }
+        is_due && self.doubt()
     }
 
     /// Returns whether the doubt is new. A process that does not name itself cannot be checked.

@@ -74,11 +74,11 @@ fn a_process_without_a_name_displaces_nobody_from_an_address_that_the_name_has_l
     for address in [old, new] {
         contact.resolved(&urls(&[1])[0], &[address], Some(address.ip()));
     }
-    assert_eq!(contact.admit(&at(old), true), Membership::Peer, "it may be the only process");
+    assert_eq!(contact.admit(&at(old), true, now), Membership::Peer, "it may be the only process");
     contact.set_reader(Message, at(new));
     contact.stream_opened(Outgoing, Message, now);
     assert_eq!(
-        [old, new].map(|it| contact.admit(&at(it), true)),
+        [old, new].map(|it| contact.admit(&at(it), true, now)),
         [Membership::Moved, Membership::Peer]
     );
 }
@@ -113,12 +113,18 @@ fn only_the_last_process_found_is_admitted_while_it_answers() {
                 }
                 1 => contact.judge(Finding::Other, now),
                 _ => {
-                    let is_admitted = contact.admit(&claim, true) == Membership::Peer;
+                    let is_admitted = contact.admit(&claim, true, now) == Membership::Peer;
                     assert_eq!(is_admitted, claim.process == behind, "seed {seed}");
                     let is_known = is_admitted || contact.is_superseded(claim.process);
-                    assert_eq!(contact.take_doubt(), !is_known, "seed {seed}");
+                    assert!(contact.take_doubt() || is_known, "seed {seed}");
                 }
             }
+            assert_eq!(
+                contact.admit(&Claim::default(), true, now),
+                Membership::Moved,
+                "an older release"
+            );
+            contact.take_doubt();
             assert_eq!(contact.is_old(), Some(false), "seed {seed}");
         }
     }
