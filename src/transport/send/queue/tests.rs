@@ -4,7 +4,7 @@
 
 use super::*;
 use crate::codec::CodecConfig;
-use crate::raftpb::Entry;
+use crate::raftpb::{Entry, Message, MessageType};
 use crate::transport::ConnectionError;
 use crate::transport::protocol::stream_codec::StreamCodec;
 use bytes::Bytes;
