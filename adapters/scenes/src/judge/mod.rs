@@ -33,18 +33,20 @@ pub(crate) fn judge(scene: &Scene, ours: &[Outcome], theirs: &[Outcome]) -> Verd
         findings.push(format!("{who}: {text}"));
     }
     let for_each_group = |it: Margin| Margin { slack: it.slack * scene.groups, ..it };
-    let figures: [(&str, Figure, Margin); 5] = [
-        ("elections", |it| it.elections, for_each_group(limits::ELECTIONS)),
-        ("failed writes", |it| it.failed_writes, for_each_group(limits::FAILED_WRITES)),
-        ("longest wait in ms", |it| it.longest_wait_ms, limits::TIME_MS),
-        ("catching up in ms", |it| it.catch_up_ms, limits::TIME_MS),
-        ("bytes", |it| it.sent_bytes, limits::BYTES),
+    let (extra_ms, extra_bytes) = extra_work(scene, ours, theirs);
+    let figures: [(&str, Figure, Margin, u64); 5] = [
+        ("elections", |it| it.elections, for_each_group(limits::ELECTIONS), 0),
+        ("failed writes", |it| it.failed_writes, for_each_group(limits::FAILED_WRITES), 0),
+        ("longest wait in ms", |it| it.longest_wait_ms, limits::TIME_MS, extra_ms),
+        ("catching up in ms", |it| it.catch_up_ms, limits::TIME_MS, extra_ms),
+        ("bytes", |it| it.sent_bytes, limits::BYTES, extra_bytes),
     ];
     // A run that stays down ends early, so its figures say nothing.
-    for (name, figure, margin) in figures.into_iter().filter(|_| our_down.or(their_down).is_none())
+    for (name, figure, margin, extra) in
+        figures.into_iter().filter(|_| our_down.or(their_down).is_none())
     {
         let (our, their) = (median(ours, figure), median(theirs, figure));
-        if margin.is_exceeded(our, their) {
+        if margin.is_exceeded(our.saturating_sub(extra), their) {
             findings.push(format!("{name}: {our}, and {their} on tonic"));
         }
         is_better |= margin.is_exceeded(their, our);
@@ -55,6 +57,19 @@ pub(crate) fn judge(scene: &Scene, ours: &[Outcome], theirs: &[Outcome]) -> Verd
         findings.push(format!("copies: {sent} bytes are sent, and {needed} are needed"));
     }
     Verdict { is_better: is_better && findings.is_empty(), findings }
+}
+
+/// Returns the least time and bytes of the work that only our runs have done.
+///
+/// If a large write fails on tonic, no node has to catch up with it. And openraft purges no log while a call that
+/// needs it hangs, so tonic may get by without a snapshot.
+fn extra_work(scene: &Scene, ours: &[Outcome], theirs: &[Outcome]) -> (u64, u64) {
+    let extra = |figure: Figure| median(ours, figure).saturating_sub(median(theirs, figure));
+    let (written, snapshots) = (extra(|it| it.written_bytes), extra(|it| it.snapshots));
+    let snapshot_bytes = snapshots * scene.state_bytes as u64;
+    let ms = (written + snapshot_bytes) * 1000 / scene.slowest_link().bytes_per_second
+        + snapshots.min(1) * (scene.read_ms + scene.install_ms);
+    (ms, written * scene.nodes + snapshot_bytes)
 }
 
 pub(crate) fn kind(finding: &str) -> &str {

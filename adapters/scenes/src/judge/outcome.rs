@@ -19,6 +19,10 @@ pub(crate) struct Outcome {
     pub(crate) sent_bytes: u64,
     /// The entries and snapshots, once for each node.
     pub(crate) needed_bytes: u64,
+    /// The data of the acknowledged writes.
+    pub(crate) written_bytes: u64,
+    /// The snapshots that were installed.
+    pub(crate) snapshots: u64,
     pub(crate) duration_ms: u64,
     /// The new writes that a process has applied although the name of its node leads elsewhere.
     pub(crate) ghost_writes: u64,

@@ -7,7 +7,7 @@ mod raft_rs;
 mod state;
 
 pub(crate) use port::tls;
-pub(crate) use state::{Command, Filler, Shared};
+pub(crate) use state::{Command, Filler, SNAPSHOTS, Shared};
 
 use crate::net::{Ip, PORT, Pid};
 use crate::scene::{Raft, Scene};

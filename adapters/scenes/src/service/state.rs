@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde::de::{self, Deserializer, Visitor};
 use serde::{Deserialize, Serialize, Serializer};
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
@@ -74,6 +75,11 @@ pub(crate) struct State {
     pub(crate) is_joint: bool,
 }
 
+thread_local! {
+    /// How many snapshots all nodes have installed.
+    pub(crate) static SNAPSHOTS: Cell<u64> = const { Cell::new(0) };
+}
+
 /// A state that the scene can look at.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Shared(Arc<Mutex<State>>);
@@ -94,6 +100,7 @@ impl Shared {
     pub(super) fn restore(&self, snapshot: &[u8]) {
         let (state, _): (_, Filler) = postcard::from_bytes(snapshot).expect("a whole snapshot");
         *self.lock() = state;
+        SNAPSHOTS.set(SNAPSHOTS.get() + 1);
     }
 }
 

@@ -62,6 +62,10 @@ impl Clients {
         }
     }
 
+    pub(super) fn are_done(&self) -> bool {
+        self.writes.iter().all(|write| write.result.is_some() || write.left_ms.is_some())
+    }
+
     pub(super) fn acknowledged(&self, group: usize) -> Vec<u64> {
         let is_it = |write: &Write| write.group == group && matches!(write.result, Some((_, true)));
         (0..).zip(&self.writes).filter(|(_, write)| is_it(write)).map(|it| it.0).collect()

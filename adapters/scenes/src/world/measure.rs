@@ -4,6 +4,7 @@ use super::{Down, World};
 use crate::judge::{Calm, Group, Outcome, limits};
 use crate::net;
 use crate::scene::Scene;
+use crate::service::SNAPSHOTS;
 use crate::trace::{PANICS, WARNINGS, trace};
 use rand::{SeedableRng, rngs::StdRng};
 
@@ -15,6 +16,7 @@ pub(crate) fn run(scene: Scene, on_raftwire: bool, luck: u64) -> Outcome {
     outcome.down = world.warm_up().err().map(|text| format!("at the start, {text}"));
     let (begin_ms, first_write, terms) = (world.now_ms, world.clients.writes.len(), world.terms());
     let (sent_bytes, tasks) = (net::with(|net| net.sent_bytes), world.tasks_per_pair());
+    let snapshots = SNAPSHOTS.get();
     (world.catch_up_ms, world.needed_bytes) = (0, 0);
     if outcome.down.is_none() {
         outcome.down = world.play_all().err();
@@ -23,13 +25,16 @@ pub(crate) fn run(scene: Scene, on_raftwire: bool, luck: u64) -> Outcome {
     world.is_writing = false;
     outcome.sent_bytes = net::with(|net| net.sent_bytes) - sent_bytes;
     if outcome.down.is_none() {
-        // A write without a result counts as failed. One second is enough for all others.
-        world.pass(1000);
+        outcome.down = world.wait("writes have no result", |it| it.clients.are_done()).err();
     }
     outcome.elections = world.terms().saturating_sub(terms);
     outcome.failed_writes = world.clients.failed(first_write);
-    outcome.longest_wait_ms = world.clients.longest_wait_ms(first_write, end_ms);
+    outcome.longest_wait_ms = world.clients.longest_wait_ms(first_write, world.now_ms);
     outcome.groups = world.groups().map(|group| world.group(group)).collect();
+    outcome.snapshots = SNAPSHOTS.get() - snapshots;
+    let acknowledged = outcome.groups.iter().flat_map(|group| &group.acknowledged);
+    let bytes = |number: &u64| world.clients.writes[usize::try_from(*number).unwrap_or(0)].bytes;
+    outcome.written_bytes = acknowledged.map(bytes).sum::<usize>() as u64;
     if on_raftwire && outcome.down.is_none() {
         outcome.calm = world.calm_down(tasks);
     }
@@ -74,6 +79,8 @@ impl World {
     fn calm_down(&mut self, tasks_per_pair: f64) -> Calm {
         trace!("the events are over");
         let mut calm = Calm::default();
+        // A node has more tasks with both networks than with one.
+        let is_switching = !self.scene.old_nodes.is_empty();
         for _ in 0..limits::CALM_PERIODS {
             net::with(|net| net.dials.clear());
             WARNINGS.take();
@@ -88,7 +95,10 @@ impl World {
             calm = Calm {
                 dials: dials.into_iter().filter(is_needless).collect(),
                 warning: WARNINGS.take().pop(),
-                tasks_per_pair: (tasks_per_pair, self.tasks_per_pair()),
+                tasks_per_pair: (
+                    tasks_per_pair,
+                    if is_switching { 0.0 } else { self.tasks_per_pair() },
+                ),
             };
             if calm.complaints().is_empty() {
                 break;

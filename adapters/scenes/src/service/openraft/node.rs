@@ -3,7 +3,9 @@
 use super::adapter::{ClusterId, Forwarder, GroupId, Host, HostConfig, Serde};
 use super::openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 use super::openraft::{BasicNode, ChangeMembers, Config, RaftLogReader};
-use super::{Log, Meta, Raft, Types, add_routes, empty_log, leader_and_term, network};
+use super::{
+    Log, Meta, Raft, Types, add_routes, empty_log, is_in_no_log, leader_and_term, network,
+};
 use crate::service::grpc::{Channels, Routes, is_unsent};
 use crate::service::state::lock;
 use crate::service::{BoxError, Change, Command, Disk, Replica, Setup, Shared, address_of, port};
@@ -156,8 +158,10 @@ impl Node {
         if self.leading_term().is_none() {
             return Ok(false);
         }
-        self.raft.client_write(command).await?;
-        Ok(true)
+        match self.raft.client_write(command).await {
+            Err(error) if is_in_no_log(&error) => Ok(false),
+            written => Ok(written.map(|_| true)?),
+        }
     }
 }
 

@@ -11,7 +11,9 @@ use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt};
 use node::{Plain, Store};
 use openraft::async_runtime::WatchReceiver;
-use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::errors::{
+    ClientWriteError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable,
+};
 use openraft::network::{RPCOption, RaftNetworkV2};
 use openraft::raft::{
     AppendEntriesRequest, AppendResult, SnapshotResponse, StreamAppendResult, VoteRequest,
@@ -54,6 +56,10 @@ fn network(host: &Host, group: GroupId, read_time: Duration) -> Network<Types, B
     };
     let network: Network<Types, Bytes> = host.network_with(group, Serde::STRICT);
     network.with_snapshots(send, Bytes::receive)
+}
+
+const fn is_in_no_log(error: &RaftError<Types, ClientWriteError<Types>>) -> bool {
+    matches!(error, RaftError::APIError(ClientWriteError::ForwardToLeader(_)))
 }
 
 fn leader_and_term(raft: &Raft) -> (Option<u64>, u64) {

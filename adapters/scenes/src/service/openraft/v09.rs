@@ -50,6 +50,11 @@ fn network(host: &Host, group: GroupId, _: Duration) -> Network<Types> {
     host.network_with(group, Serde::STRICT)
 }
 
+/// `ForwardToLeader` may also mean that a new leader has the entry.
+const fn is_in_no_log<E>(_: &E) -> bool {
+    false
+}
+
 fn leader_and_term(raft: &Raft) -> (Option<u64>, u64) {
     let metrics = raft.metrics();
     let metrics = metrics.borrow();
