@@ -144,7 +144,7 @@ pub use api::driver::Driver;
 #[cfg(feature = "prometheus")]
 pub use api::metrics::Metrics;
 pub use api::shared::{Acceptor, SharedListener};
-pub use calls::{Call, CallError, CallErrorKind};
+pub use calls::Call;
 pub use connections::accept::Listener;
 pub use connections::snapshot::SentSnapshot;
 pub use handler::group_router::GroupRouter;
@@ -165,6 +165,7 @@ pub use protocol::response::HttpResponse;
 pub use protocol::secret::Secret;
 pub use protocol::url::{PeerUrl, UrlError};
 pub use protocol::version::{Version, VersionError};
+pub use report::call_error::{CallError, CallErrorKind};
 pub use report::error::{ConnectionError, SendError, TransportError};
 pub use report::event::{Direction, Event, StreamKind};
 #[cfg(feature = "serde")]

@@ -4,9 +4,9 @@
 
 use crate::MemberId;
 use crate::raftpb::Message;
-use crate::transport::calls::{CallError, CallErrorKind};
 use crate::transport::net::client::HttpClient;
 use crate::transport::peer::Peer;
+use crate::transport::report::call_error::{CallError, CallErrorKind};
 use crate::transport::{
     ConnectionError, PeerUrl, Purpose, Transport, TransportConfig, TransportError,
 };

@@ -3,17 +3,18 @@
 //! `calls/link.rs` holds the open calls, and `calls/duplex.rs` has the socket.
 
 use super::tasks::Phase;
+use crate::transport::calls::Call;
 use crate::transport::calls::duplex::Duplex;
-use crate::transport::calls::frame::{Head, NAME_BYTES_MAX};
+use crate::transport::calls::frame::Head;
 use crate::transport::calls::handlers::{ERROR_BYTES_MAX, Handler, answer, outcome};
 use crate::transport::calls::inbox::{Inbox, Received};
 use crate::transport::calls::link::{Link, check_length};
-use crate::transport::calls::{Call, CallError, CallErrorKind};
 use crate::transport::connections::context::TaskContext;
 use crate::transport::net::client::HttpClient;
 use crate::transport::peer::Peer;
 use crate::transport::protocol::identity::Process;
 use crate::transport::protocol::request::{calls_request, check_calls_response};
+use crate::transport::report::call_error::{CallError, CallErrorKind, NAME_BYTES_MAX};
 use crate::transport::{ConnectionError, PeerUrl, Purpose, Transport, TransportMessage};
 use crate::{GroupId, MemberId};
 use bytes::Bytes;
@@ -49,7 +50,7 @@ impl<M: TransportMessage> Transport<M> {
     /// `Duration::MAX` a call still fails once the peer is silent for the [read timeout](crate::transport::Timeouts::read).
     /// `peer` may be a peer, a remote, or this member itself.
     ///
-    /// All calls to a peer share one connection, which the first call opens. They run at the same time, in any
+    /// All calls to a peer share one connection, which the first call opens. If it falls silent, new calls open another one. They run at the same time, in any
     /// order, and delay no raft message. Requests of up to 16 KiB, of up to 1 MiB, and larger ones alternate.
     /// A call waits if the unanswered requests of its size have 16 MiB, 32 MiB, or four times
     /// [`call_bytes_max`](crate::transport::TransportConfig::call_bytes_max). Each request counts 1 KiB more than its length.
@@ -143,7 +144,7 @@ impl<M: TransportMessage> Transport<M> {
                 return result;
             };
             match **error {
-                ConnectionError::Moved if !*may_have_run => {}
+                ConnectionError::Moved | ConnectionError::Replaced if !*may_have_run => {}
                 ConnectionError::Stopped if is_running() => return Err(CallErrorKind::UnknownPeer),
                 ConnectionError::Stopped => return Err(CallErrorKind::Stopped),
                 _ => return result,
@@ -151,10 +152,11 @@ impl<M: TransportMessage> Transport<M> {
         }
     }
 
-    /// Returns the link to a peer. Starts a new one if the last one has ended.
+    /// Returns the link to a peer. Starts a new one if the last one has ended, or has missed a link heartbeat.
     fn link(&self, peer: &Arc<Peer>) -> Arc<Link> {
         let mut last = peer.calls.link.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(link) = last.as_ref().filter(|link| !link.has_ended()) {
+        let silence_max = self.config.timeouts.heartbeat * 3 / 2;
+        if let Some(link) = last.as_ref().filter(|link| link.takes_calls(silence_max)) {
             return link.clone();
         }
         let refused_at = last.as_ref().and_then(|link| link.refused_at());
@@ -221,13 +223,21 @@ impl LinkTask {
         let mut duplex = Duplex::new(client.socket, client.received, config, peer.receipts.clone());
         let mut inbox = Inbox::new(bytes_max.max(ERROR_BYTES_MAX));
         let error = poll_fn(|cx| {
+            let mut has_bytes = false;
             let read = duplex.read(cx, |input| {
+                has_bytes = true;
                 let received = inbox.decode(input, |_| Some(()))?;
                 if let Received::Whole { .. } = received {
                     peer.calls.answered.fetch_add(1, Ordering::Relaxed);
                 }
                 link.receive(received)
             });
+            if has_bytes {
+                link.heard();
+            }
+            if link.end_if_retired() {
+                return Poll::Ready(ConnectionError::Replaced);
+            }
             let waker = cx.waker();
             let result = read.and_then(|()| duplex.write(cx, |out| link.encode(out, waker)));
             result.err().map_or(Poll::Pending, Poll::Ready)

@@ -32,9 +32,6 @@ pub(crate) const CANCEL: u8 = 4;
 /// A piece takes 1.3 ms at 100 Mbit/s.
 pub(crate) const PIECE_BYTES: usize = 16 << 10;
 
-/// The longest name of a handler. Its length has one byte on the wire.
-pub(crate) const NAME_BYTES_MAX: usize = u8::MAX as usize;
-
 /// Bodies have a lane for each range of lengths. The lanes alternate, and each carries one body after the other.
 pub(crate) const LANES: usize = 3;
 

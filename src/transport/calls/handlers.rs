@@ -2,9 +2,9 @@
 //!
 //! `connections/callee.rs` runs them. Raft's messages go to `handler/message_handler.rs` instead.
 
-use super::CallErrorKind;
 use super::frame::Status;
 use crate::buf::Reader;
+use crate::transport::CallErrorKind;
 use crate::{GroupId, MemberId};
 use bytes::Bytes;
 use std::collections::BTreeMap;

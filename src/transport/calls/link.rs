@@ -2,17 +2,18 @@
 //!
 //! `api/caller.rs` has that task and its socket.
 
-use super::CallErrorKind;
 use super::frame::{Head, Status, lane_of};
 use super::handlers::outcome;
 use super::inbox::{NoFrame, Received};
 use super::outbox::Outbox;
 use super::room::Windows;
-use crate::transport::ConnectionError::{Cut, Moved};
+use crate::transport::CallErrorKind;
+use crate::transport::ConnectionError::{Cut, Moved, Replaced};
 use bytes::Bytes;
 use rustc_hash::FxHashMap;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::Waker;
+use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::Instant;
 
@@ -34,6 +35,10 @@ struct State {
     last_id: u64,
     /// Wakes the task, if it has found nothing to write.
     writer: Option<Waker>,
+    /// When the last bytes have come from the callee. `None` until the connection is open.
+    heard: Option<Instant>,
+    /// New calls take another connection.
+    is_retired: bool,
 }
 
 /// A call that is queued, or that the callee has not ended. A canceled call keeps its room until then.
@@ -98,7 +103,31 @@ impl Link {
     /// Lets the calls begin.
     pub(crate) fn open(&self, bytes_max: usize) {
         self.opened.get_or_init(|| (bytes_max, Windows::new(bytes_max)));
+        self.heard();
         self.dialing.close();
+    }
+
+    pub(crate) fn heard(&self) {
+        self.state().heard = Some(Instant::now());
+    }
+
+    /// Returns whether to use this link for a new call. It retires once the callee has been silent for `silence_max`.
+    ///
+    /// A call that is written to a broken connection may have run, so its caller cannot repeat it.
+    pub(crate) fn takes_calls(&self, silence_max: Duration) -> bool {
+        let mut state = self.state();
+        state.is_retired |= state.heard.is_some_and(|heard| heard.elapsed() > silence_max);
+        !state.is_retired && self.ended.get().is_none()
+    }
+
+    /// Returns whether the link has retired and has no open call. It then ends, under the same lock that a new call needs.
+    pub(crate) fn end_if_retired(&self) -> bool {
+        let state = self.state();
+        let is_done = state.is_retired && state.calls.is_empty();
+        if is_done {
+            self.ended.get_or_init(|| (Replaced.into(), Instant::now()));
+        }
+        is_done
     }
 
     /// Encodes the next batch. If there is none, the next call wakes `writer`.
@@ -143,10 +172,6 @@ impl Link {
         // The outbox stays, because it tells each caller whether its request has left.
         let calls = std::mem::take(&mut self.state().calls);
         drop(calls);
-    }
-
-    pub(crate) fn has_ended(&self) -> bool {
-        self.ended.get().is_some()
     }
 
     /// Returns when the attempt to connect failed, if it did.

@@ -12,7 +12,6 @@
 //! Raft's messages never take this connection. `api/caller.rs` and `connections/callee.rs` have the tasks of both ends.
 
 pub(crate) mod duplex;
-mod error;
 pub(crate) mod frame;
 pub(crate) mod handlers;
 pub(crate) mod inbox;
@@ -22,7 +21,6 @@ pub(crate) mod outbox;
 #[allow(clippy::indexing_slicing, reason = "the array has a place for each lane")]
 pub(crate) mod room;
 
-pub use error::{CallError, CallErrorKind};
 pub use handlers::Call;
 pub(crate) use handlers::Handlers;
 pub(crate) use room::Room;

@@ -71,6 +71,12 @@ impl Receipts {
         self.read_bytes[flow as usize].fetch_add(bytes as u64, Relaxed);
     }
 
+    /// Returns a number that changes whenever appends arrive, on a stream or in requests.
+    pub(crate) fn append_bytes(&self) -> u64 {
+        let bytes = |flow: Flow| self.read_bytes[flow as usize].load(Relaxed);
+        bytes(Flow::Appends).wrapping_add(bytes(Flow::Posted))
+    }
+
     /// Records that a stream of appends to the peer has opened.
     pub(crate) fn begin_appends(&self, earlier_bytes: u64) {
         let mut confirmed = self.confirmed();

@@ -2,7 +2,7 @@
 //!
 //! Each error includes its cause in its text. So `source` skips the cause, and no text is printed twice.
 //!
-//! The errors of the codecs are in `crate::error`, and those of calls in `calls/error.rs`.
+//! The errors of the codecs are in `crate::error`, and those of calls in `call_error.rs`.
 
 use crate::error::{DecodeError, EncodeError};
 use crate::http::{BodyError, BodyErrorKind, HeadError};

@@ -1,5 +1,6 @@
 //! Errors, events, statistics and the log.
 
+pub(crate) mod call_error;
 pub(crate) mod drops;
 pub(crate) mod error;
 pub(crate) mod event;

@@ -134,3 +134,31 @@ async fn a_forgotten_process_gets_nothing_once_its_id_has_another_address() {
     }
     assert_eq!([&old, &new].map(|it| it.recorder.messages().len()), [0, 50]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_pushed_stream_is_not_replaced() {
+    let network = Network::default();
+    let [one, two] = leader_and_stranger(&network);
+    network.set(&url("one"), Endpoint::NeverConnects);
+    two.transport.add_peer(ONE, &[url("one")]).unwrap();
+    sleep(ms(1100)).await;
+    network.set(&url("one"), Endpoint::Member(one.transport.clone()));
+    let replaced = || one.recorder.events("msgapp to 2 ended: Replaced").len();
+    for index in 0..100 {
+        one.send_all(&[append(index, &[4000])]);
+        sleep(ms(100)).await;
+    }
+    assert_eq!((two.recorder.messages().len(), replaced()), (100, 0));
+    wait_until("a dialed stream", || replaced() == 1).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_call_avoids_a_connection_that_has_fallen_silent() {
+    let (network, [one, two]) = network_and_pair().await;
+    two.transport.answer_calls("echo", |call| async move { Ok(call.request) });
+    let call = || one.transport.call(TWO, "echo", Bytes::new(), ms(60_000));
+    call().await.unwrap();
+    network.blackhole();
+    sleep(ms(2600)).await;
+    call().await.unwrap();
+}

@@ -24,12 +24,15 @@ use crate::transport::{ConnectionError, Event, PeerUrl, StreamKind, TransportMes
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 /// How many bytes of appends the system receives while the reader's thread is blocked, for example in an fsync.
 ///
 /// Otherwise they would cross the link only afterwards. A link of 10 Mbit/s carries this much within the read timeout.
 const UNREAD_APPEND_BYTES: usize = 6 << 20;
+
+/// With fewer bytes in a second, no large entry is on its way.
+const LULL_BYTES_MAX: u64 = 8 << 10;
 
 /// Receives one stream from one peer.
 pub(crate) struct StreamReader<M> {
@@ -44,14 +47,21 @@ impl<M: TransportMessage> StreamReader<M> {
         let Self { context, peer, kind } = &self;
         let (codec, mut upgrade) = (context.identity.codec(*kind), Upgrade::default());
         while !peer.is_closed() {
-            let (url, mut wakes) = {
+            self.await_lull().await;
+            let (url, mut wakes, pushed) = {
                 let contact = peer.contact();
-                (contact.url(), contact.wakes())
+                (contact.url(), contact.wakes(), contact.opened(Role::Pushed, *kind))
+            };
+            let is_outdated = |peer: &Peer| {
+                let contact = peer.contact();
+                let has_moved = url.as_ref().is_some_and(|url| !contact.has_url(url));
+                let is_pushed = contact.opened(Role::Pushed, *kind) != pushed;
+                (has_moved || is_pushed).then_some(ConnectionError::Moved)
             };
             let connected = match &url {
                 Some(url) => {
                     let connecting = connect(context, peer, codec, url, &mut upgrade);
-                    peer.while_at(url, connecting).await.and_then(|it| Ok((it?, url)))
+                    peer.unless(is_outdated, connecting).await.and_then(|it| Ok((it?, url)))
                 }
                 None => Err(ConnectionError::NoUrl),
             };
@@ -75,6 +85,21 @@ impl<M: TransportMessage> StreamReader<M> {
             }
             let pause = peer.contact().next_pause(*kind);
             peer.pause(pause, wakes).await;
+        }
+    }
+
+    /// Waits while the peer pushes its appends, and many arrive. A dialed stream would end that one, and lose a large entry.
+    async fn await_lull(&self) {
+        let Self { context, peer, kind } = self;
+        let is_pushed =
+            |peer: &Peer| *kind == StreamKind::MsgApp && peer.contact().is_pushed(*kind);
+        while is_pushed(peer) {
+            let before = peer.receipts.append_bytes();
+            let ended = peer.until(|peer| (!is_pushed(peer)).then_some(()));
+            let _ = timeout(context.config.redial.wait_max, ended).await;
+            if peer.receipts.append_bytes().wrapping_sub(before) < LULL_BYTES_MAX {
+                return;
+            }
         }
     }
 

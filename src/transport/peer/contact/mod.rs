@@ -439,6 +439,10 @@ impl Contact {
         self.opened[role as usize][kind as usize]
     }
 
+    pub(crate) const fn is_pushed(&self, kind: StreamKind) -> bool {
+        self.open[Role::Pushed as usize][kind as usize] > 0
+    }
+
     pub(crate) fn has_streams(&self) -> bool {
         self.open != [[0; 2]; 3]
     }

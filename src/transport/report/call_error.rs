@@ -1,13 +1,15 @@
 //! Why a call has no answer.
 //!
-//! The errors of the connection itself are in `report/error.rs`.
+//! The errors of the connection itself are in `error.rs`.
 
-use super::frame::NAME_BYTES_MAX;
 use crate::MemberId;
 use crate::transport::ConnectionError;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The longest name of a handler. Its length has one byte on the wire.
+pub(crate) const NAME_BYTES_MAX: usize = u8::MAX as usize;
 
 /// Why a [call](crate::transport::Transport::call) failed.
 #[derive(Clone, Debug)]
