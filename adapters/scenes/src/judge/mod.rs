@@ -53,7 +53,8 @@ pub(crate) fn judge(scene: &Scene, ours: &[Outcome], theirs: &[Outcome]) -> Verd
     }
     let (sent, needed) = (median(ours, |it| it.sent_bytes), median(ours, |it| it.needed_bytes));
     let idle = median(ours, |it| it.duration_ms) * scene.groups * limits::IDLE_BYTES_PER_MS;
-    if limits::COPIES.is_exceeded(sent.saturating_sub(idle), needed) {
+    // During a switch, the bytes of the old network are among ours.
+    if scene.old_nodes.is_empty() && limits::COPIES.is_exceeded(sent.saturating_sub(idle), needed) {
         findings.push(format!("copies: {sent} bytes are sent, and {needed} are needed"));
     }
     Verdict { is_better: is_better && findings.is_empty(), findings }
