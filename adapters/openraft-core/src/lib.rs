@@ -47,6 +47,7 @@ mod format;
 mod forwarder;
 #[doc(hidden)]
 mod group;
+#[doc(hidden)]
 mod host;
 #[cfg(test)]
 mod layers;

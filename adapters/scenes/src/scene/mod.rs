@@ -25,6 +25,7 @@ pub(crate) struct Scene {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(clippy::enum_variant_names, reason = "these are the names of the crates")]
 pub(crate) enum Raft {
     Openraft09,
     Openraft010,

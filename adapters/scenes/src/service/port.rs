@@ -80,7 +80,7 @@ pub(super) fn configure(setup: &Setup, config: &mut TransportConfig) {
     config.dial = Some(Arc::new(Dialer::new(setup)));
     config.snapshot_limits.uses_threads = false;
     // The default pool is one for all simulated processes.
-    config.pool = Pool::new(Pool::default().config().clone());
+    config.pool = Pool::new(*Pool::default().config());
     config.tls.clone_from(&setup.tls);
     config.secret = setup.scene.has_secret.then(|| Secret::new("the secret of the scene"));
 }

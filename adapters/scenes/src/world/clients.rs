@@ -14,9 +14,11 @@ pub(super) struct Clients {
     /// The number of a write is its index.
     pub(super) writes: Vec<Write>,
     pub(super) patience: Duration,
-    /// The number of a write, the time, and whether it has succeeded.
-    results: (Sender<(usize, u64, bool)>, Receiver<(usize, u64, bool)>),
+    results: (Sender<Ending>, Receiver<Ending>),
 }
+
+/// The number of a write, the time, and whether it has succeeded.
+type Ending = (usize, u64, bool);
 
 pub(super) struct Write {
     pub(super) group: usize,
@@ -85,7 +87,8 @@ impl Clients {
         let (mut next_success, mut longest) = (BTreeMap::new(), 0);
         for write in self.writes[first..].iter().rev() {
             let session = (write.node, write.group, write.left_ms);
-            let end_ms = next_success.entry(session).or_insert(write.left_ms.unwrap_or(last_ms));
+            let end_ms =
+                next_success.entry(session).or_insert_with(|| write.left_ms.unwrap_or(last_ms));
             if let Some((ms, true)) = write.result {
                 *end_ms = ms.min(*end_ms);
             }

@@ -190,8 +190,9 @@ impl World {
     }
 
     fn find(&self, who: Who) -> u64 {
-        let leader =
-            self.leader(0).map_or(self.nodes.keys().copied().min().unwrap_or(1), |it| it.id);
+        let leader = self
+            .leader(0)
+            .map_or_else(|| self.nodes.keys().copied().min().unwrap_or(1), |it| it.id);
         let followers = Vec::from_iter(self.nodes.keys().rev().filter(|id| **id != leader));
         match who {
             Who::Leader => leader,

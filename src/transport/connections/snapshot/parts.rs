@@ -251,6 +251,10 @@ impl<M: TransportMessage> Sender<'_, M> {
     }
 
     /// Writes the unanswered part at `position`.
+    #[allow(
+        clippy::needless_pass_by_ref_mut,
+        reason = "with a shared borrow, the future is not Send"
+    )]
     async fn write_part(
         &mut self,
         client: &mut HttpClient,
@@ -268,6 +272,10 @@ impl<M: TransportMessage> Sender<'_, M> {
         write(client, &head, body, context.config.timeouts.write.max(self.part_time * 2)).await
     }
 
+    #[allow(
+        clippy::needless_pass_by_ref_mut,
+        reason = "with a shared borrow, the future is not Send"
+    )]
     async fn write_wait(
         &mut self,
         client: &mut HttpClient,
