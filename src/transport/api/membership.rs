@@ -106,7 +106,7 @@ impl<M: TransportMessage> Transport<M> {
     /// Adds a peer, or moves it if its addresses differ.
     ///
     /// Unlike [`update_peer`](Self::update_peer), this also ends the streams with the old address. If a process
-    /// still runs there and [announces](TransportConfig::urls) that address, it gets no new stream while another
+    /// still runs there and [announces](crate::transport::TransportConfig::urls) that address, it gets no new stream while another
     /// one answers at the new address.
     ///
     /// # Errors

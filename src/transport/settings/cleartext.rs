@@ -17,7 +17,7 @@ use crate::transport::{BoxSocket, PeerUrl, TransportConfig, TransportError};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Cleartext {
-    /// Uses the connection, as etcd does, and reports [`Event::Cleartext`].
+    /// Uses the connection, as etcd does, and reports [`Event::Cleartext`](crate::transport::Event::Cleartext).
     #[default]
     Warn,
     /// Sends and accepts nothing without TLS.

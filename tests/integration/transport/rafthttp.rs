@@ -15,7 +15,7 @@
 //! | `CheckStreamSupport`, `StreamSupportCurrentVersion` | `version::servers_offer_streams_since_2_1` |
 //! | `CompareMajorMinorVersion`, `ServerVersion`, `MinClusterVersion`, `CheckVersionCompatibility` | `version::compares_only_major_and_minor`, `route::treats_a_missing_or_empty_version_as_2_0` |
 //! | `TransportCutMend` | `remotes::transport_cut_mend` |
-//! | `URLPicker...` | `url::cycles_through_the_sorted_addresses`, `dialing::an_address_update_affects_the_next_dial_only` |
+//! | `URLPicker...` | `contact::cycles_through_the_valid_addresses_in_their_order`, `dialing::an_address_update_affects_the_next_dial_only` |
 
 use super::snapshots::{body, captured, outcome, without_date};
 use super::support::*;
