@@ -26,7 +26,7 @@ use std::time::Duration;
 pub struct Client<C: RaftTypes, S = Chunks> {
     pub(crate) target: Target<Nine<C>>,
     pub(crate) appends: Appends<C>,
-    /// openraft tells its setting only as the time limit of an append.
+    /// Taken from the time limit of an append, because openraft does not pass its settings to the network.
     heartbeat_interval: Option<Duration>,
     snapshots: PhantomData<S>,
 }

@@ -151,7 +151,7 @@ where
         if request.commit == WHOLE {
             return Err(io::Error::other(OTHER_WAY));
         }
-        // Without a thread that waits for raft, the chunk is one piece. It is in memory then anyway.
+        // Without threads, pass the whole chunk to raft at once. The transport has already read it into memory.
         let size = match host.snapshot_limits.uses_threads {
             true => raft.config().snapshot_max_chunk_size.clamp(1, CHUNK_BYTES_MAX),
             false => u64::MAX,

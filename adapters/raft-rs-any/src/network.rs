@@ -144,7 +144,8 @@ impl<R: RaftCrate> Network<R> {
     /// If several successful append responses follow each other, only the last one is sent.
     ///
     /// Entries that are already on their way to a follower are not sent again. If raft-rs sends more appends than the queue
-    /// holds, it is told to continue when the queue has drained. So its limits for appends may have any values.
+    /// holds, raftwire drops the rest, and makes raft-rs send them again when the queue has drained.
+    /// So `max_size_per_msg` and `max_inflight_msgs` need not fit the size of the queue.
     pub fn send(&self, messages: impl IntoIterator<Item = R::Message>) {
         self.send_all(messages, |_| false);
     }

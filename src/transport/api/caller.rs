@@ -50,8 +50,9 @@ impl<M: TransportMessage> Transport<M> {
     /// `Duration::MAX` a call still fails once the peer is silent for the [read timeout](crate::transport::Timeouts::read).
     /// `peer` may be a peer, a remote, or this member itself.
     ///
-    /// All calls to a peer share one connection, which the first call opens. If it falls silent, new calls open another one. They run at the same time, in any
-    /// order, and delay no raft message. Requests of up to 16 KiB, of up to 1 MiB, and larger ones alternate.
+    /// All calls to a peer share one connection, which the first call opens. If nothing arrives on it, new calls open another one.
+    /// Calls run at the same time, in any order, and delay no raft message.
+    /// Requests of up to 16 KiB, of up to 1 MiB, and larger ones alternate.
     /// A call waits if the unanswered requests of its size have 16 MiB, 32 MiB, or four times
     /// [`call_bytes_max`](crate::transport::TransportConfig::call_bytes_max). Each request counts 1 KiB more than its length.
     ///

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 /// How often the transport looks for members to forget.
 const CHECK_PERIOD: Duration = Duration::from_secs(5);
 
-/// So many checks make the minute after which a member counts as unused.
+/// The number of checks in a minute. A member counts as unused after that time.
 const CHECKS_PER_USE: u64 = 12;
 
 impl<M: TransportMessage> Transport<M> {

@@ -149,7 +149,7 @@ impl<M: RaftMessage> Transport<M> {
         &self.config
     }
 
-    /// Returns whether a peer still reads its way to the first `written_bytes` of the stream of appends, or a posted append.
+    /// Returns whether a peer is still reading appends: a posted one, or the first `written_bytes` of the stream.
     #[doc(hidden)]
     #[must_use]
     pub fn is_reading_appends(&self, peer: MemberId, written_bytes: u64) -> bool {

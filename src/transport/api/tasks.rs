@@ -1,6 +1,6 @@
 //! The tasks of a transport, and the runtime on which they run.
 //!
-//! This file starts and ends them. Their work is in `send`, `receive`, `accept`, `calls` and `connections/probe.rs`.
+//! This file starts and ends them. Their work is in `connections`.
 
 use crate::MemberId;
 use crate::transport::connections::accept::serve_connection;

@@ -163,7 +163,7 @@ impl<M: 'static> TaskContext<M> {
         event: &Event<'_>,
     ) {
         let report = peer.contact().report(reporter, url, error, Instant::now());
-        // A failure that was usual at first gets its warning later.
+        // A failure is expected while the peer starts. If it lasts longer, it still gets a warning.
         if report.is_new || report.loudness == Loudness::Warning {
             self.log(event, report.loudness);
         }

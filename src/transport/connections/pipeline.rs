@@ -304,7 +304,7 @@ impl<M: TransportMessage> Attached<M> {
             written?.map_err(ConnectionError::Io)?;
         }
         let mut progress = ProgressTimeout::new(config.timeouts.head);
-        // All lanes share their receipts. Those for another lane must not excuse the dead connection of a small message.
+        // A receipt does not name its lane. So only large requests use receipts to extend their timeout.
         let (mut watch, is_large) = (Watch::new(Flow::Posted), batch.buffer().len() >= 8 << 10);
         let response = poll_fn(|cx| {
             if is_large {

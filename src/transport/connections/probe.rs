@@ -1,6 +1,6 @@
 //! The prober: asks a peer for its time, to measure the round trip and the difference between the clocks.
 //!
-//! It also checks which process answers, if `peer/contact` has a doubt.
+//! It also checks which process answers at the peer's address, if another one may have taken that address.
 //!
 //! Source: etcd 3.7.4, `rafthttp/probing_status.go:33-98`.
 //!
@@ -83,7 +83,7 @@ impl<M: TransportMessage> Prober<M> {
                 peer.contact().found(&url, process);
                 self.connection = None;
             }
-            // A rival may ask again at any rate.
+            // Limit the rate of these checks. Another process with the peer's id can cause one with each request.
             _ => sleep(context.config.redial.wait_max / 2).await,
         }
     }

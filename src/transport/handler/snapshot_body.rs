@@ -37,7 +37,7 @@ impl SnapshotBody {
 
     /// Sends what `reader` returns until its end, for a body whose length is not known in advance.
     ///
-    /// A reader that cannot finish must return an error. Otherwise the peer takes the part for the whole.
+    /// A reader that cannot finish must return an error. Otherwise the peer accepts an incomplete snapshot.
     pub fn until_end(reader: impl Read + Send + 'static) -> Self {
         Self { source: Source::Reader(Box::new(reader)), bytes: None }
     }

@@ -30,13 +30,13 @@ const LOOKUP_ANSWER_MAX: Duration = Duration::from_secs(1);
 const LOOKUP_REPEAT: Duration = Duration::from_secs(2);
 const LOOKUPS_MAX: usize = 4;
 
-/// Ends a resolver that hangs. The one of glibc gives up after 30 s with three servers.
+/// The time limit of a lookup, for a resolver that hangs. glibc's resolver gives up after 30 s with three servers.
 const LOOKUP_MAX: Duration = Duration::from_secs(60);
 
 /// How long a dial waits for one address before it also tries the next. RFC 8305 has the same delay.
 const ADDRESS_HEAD_START: Duration = Duration::from_millis(250);
 
-/// The same, if another member has answered at the next address. That one may be nearer than the right one.
+/// The wait if a wrong member has answered at the next address. That member may answer faster than the right one.
 const WRONG_HEAD_START: Duration = Duration::from_secs(1);
 
 /// How many names are remembered. Strangers can announce any number of them.
@@ -176,7 +176,7 @@ impl Name {
         }
     }
 
-    /// Tries all addresses. Each has a head start on the next one.
+    /// Tries all addresses. Each dial starts a little later than the one before.
     async fn try_addresses<F: Future<Output = io::Result<BoxSocket>>>(
         &self,
         dial: &impl Fn(SocketAddr) -> F,
@@ -212,7 +212,7 @@ impl Name {
                         running.iter().take(at).for_each(|(slower, _)| self.failed(*slower, false));
                         return Poll::Ready(Ok((socket, address)));
                     }
-                    // A fault of TLS says more than a closed port at another address.
+                    // Prefer to report a TLS error. It is more useful than a refused connection at another address.
                     Err(_) if error.kind() == ErrorKind::InvalidData => {}
                     Err(last) => error = last,
                 }
@@ -232,7 +232,7 @@ impl Running {
             if state.answer.as_ref().is_some_and(|(later, _)| later > began) {
                 return;
             }
-            // The known addresses keep their order. So all dials reach the same process if a name server rotates them.
+            // A name server may change the order of the addresses in each answer. Keep the old order, so that all dials reach one process.
             if found.is_ok() || began.elapsed() <= LOOKUP_ANSWER_MAX {
                 let addresses = found.as_deref().unwrap_or_default();
                 state.addresses.retain(|(known, _)| addresses.contains(known));

@@ -16,7 +16,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Fewer bytes in a heartbeat period get no receipt. So an idle link has none, and single bytes keep nothing alive.
+/// A receipt is sent only if this many bytes arrive in a heartbeat period. So a nearly idle connection can still time out.
 const PROGRESS_BYTES_MIN: u64 = 1 << 10;
 
 /// The connections whose progress a receipt reports, in the order of their bits.
@@ -96,12 +96,13 @@ impl Receipts {
         }
     }
 
-    /// Whether a receipt for posted messages has come `within` this time.
+    /// Whether the peer has recently reported that it is reading a posted message. `within` is the maximum age of that report.
     pub(crate) fn is_reading_posts(&self, within: Duration) -> bool {
         self.confirmed().times[Flow::Posted as usize].is_some_and(|at| at.elapsed() < within)
     }
 
-    /// Whether a receipt for appends has come `within` this time, and has confirmed less than `written_bytes`.
+    /// Whether the peer has recently reported that it is reading appends, and has not read `written_bytes` yet.
+    /// `within` is the maximum age of that report.
     pub(crate) fn is_reading_appends(&self, written_bytes: u64, within: Duration) -> bool {
         let Confirmed { times, append_bytes, earlier_bytes } = *self.confirmed();
         times[Flow::Appends as usize].is_some_and(|at| at.elapsed() < within)

@@ -232,7 +232,7 @@ impl Peers {
         peers.any(|it| it.peer.contact().has_reader(|reader| reader == address))
     }
 
-    /// Whether any peer has this address, or any remote that the embedder has added.
+    /// Whether this address belongs to a peer, or to a remote that the embedder has added.
     pub(crate) fn have_address(&self, address: IpAddr) -> bool {
         let members = self.read();
         let mut named = members.known.iter().filter(|it| it.standing != Standing::Learned);

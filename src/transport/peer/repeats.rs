@@ -6,8 +6,8 @@
 //! | the append | what is queued |
 //! |---|---|
 //! | has only new entries | the append |
-//! | repeats entries, and has new ones | an append with the new ones |
-//! | only repeats entries | a *check*, or nothing |
+//! | has entries that were already queued, and new ones | an append with the new ones |
+//! | has only entries that were already queued | a *check* (see below), or nothing |
 //! | does not fit into the queue, or follows one that did not | a check |
 //!
 //! A check is an append without entries, which names the last entry of the original as its predecessor. It arrives after
@@ -30,7 +30,7 @@ const REPEAT_BYTES_MIN: usize = 256;
 /// The checks for the same entries become rarer, down to one for this many repeats.
 const REPEATS_PER_CHECK_MAX: u32 = 16;
 
-/// Answers cause the repeats. If so many come without a message in between, the append is sent whole.
+/// After this many repeats without a message from the follower, the whole append is sent. Its answers seem to take another way.
 const UNHEARD_REPEATS_MAX: u32 = 16;
 
 /// How many replicas of one peer are remembered. Groups end without notice. Forgetting a replica costs at most a copy.
@@ -85,7 +85,7 @@ impl Repeats {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records a heartbeat to the peer. A repeat before the first one comes from a program that wants its copies.
+    /// Records a heartbeat to the peer. Heartbeats cause raft-rs's repeats, so all appends before the first one are sent unchanged.
     pub(crate) fn expect(&self) {
         self.are_expected.store(true, Relaxed);
     }
@@ -189,7 +189,7 @@ impl Way {
 impl Run {
     /// Records an append that ends at `end`, and begins a new run if it lies outside of this one.
     ///
-    /// Returns whether the append directly follows raft's previous one.
+    /// Returns whether the append begins where the previous append to this follower ended.
     fn offer(&mut self, head: &Head, end: u64) -> bool {
         let is_same_term = head.term == self.term;
         let continues = is_same_term && head.index == self.offered;

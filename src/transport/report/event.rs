@@ -69,9 +69,9 @@ impl fmt::Display for Direction {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Loudness {
     Warning,
-    /// The peer may be starting, or is on the old network.
+    /// The failure is expected: the peer may be starting, or is on the old network.
     Usual,
-    /// Another line warns about it.
+    /// Another task has the same failure, and logs the warning.
     Echo,
 }
 

@@ -69,7 +69,7 @@ impl EventLog {
         }
     }
 
-    /// Whether the same sender has caused the last warning about a member's id. An old pod may dial for hours.
+    /// Whether the last warning about a member's id was for the same sender. A replaced process may keep dialing for hours.
     fn repeats_refusal(&self, event: &Event<'_>) -> bool {
         let Event::Refused { from, status: Some(409), reason } = *event else { return false };
         let refusal = (from.map(|from| from.ip()), reason.to_owned());

@@ -225,7 +225,7 @@ impl<'a> StreamWriter<'a> {
                 }
             }
             // Linux wakes the writer only when a third of the buffer is free, but accepts bytes much earlier.
-            // Without receipts, as with etcd, only that shows the progress.
+            // etcd sends no receipts, so an accepted write is the only sign of progress.
             (Some(TakenBatch { batch, .. }), Some(socket))
                 if self.is_blocked && batch.written.is_none() =>
             {

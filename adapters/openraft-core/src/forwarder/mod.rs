@@ -295,7 +295,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
             let applied = tokio::select! {
                 biased;
                 applied = timeout(self.left(start), local.applied(mark)) => applied,
-                // The log of the next leader may never reach a bare count.
+                // The answer has a number of entries but no log id. A new leader's log may stay shorter than that, so ask again.
                 Some(_) = async { local.leader(Some(&leader)).await }, if !has_log_id => continue,
             };
             return match applied {

@@ -92,12 +92,12 @@ enum News {
     Move,
 }
 
-/// Whose ban a membership lifts, among the nodes that it names.
+/// Which banned nodes may connect again when a membership names them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lifts {
-    /// The membership is not new. It may be older than the removal of a banned node.
+    /// None of them. The membership is not new, so it may be older than the ban.
     None,
-    /// A joint membership still names the voters that are leaving.
+    /// Only those that it adds, because a joint membership still names the voters that are leaving.
     Added,
     All,
 }

@@ -127,7 +127,7 @@ impl<R: Release> ReadMark<R> {
 }
 
 impl<R: Release> Codec<R> {
-    /// The count alone is safe. So a log id that cannot be encoded or decoded fails no read.
+    /// A read is also correct with only the number of entries. So it does not fail if the log id cannot be encoded or decoded.
     pub(crate) fn confirmed(&self, log_id: Option<&R::LogId>) -> Answer {
         let (applied, log_id) = (next_index::<R>(log_id), self.log_id(log_id).ok().flatten());
         Answer { applied, log_id, ..Answer::default() }

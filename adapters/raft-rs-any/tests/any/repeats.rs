@@ -171,7 +171,7 @@ async fn a_backlog_larger_than_the_queue_is_sent_once() {
     for way in WAYS {
         let mut pair = Pair::start(way, 20 * MIB, 0).await;
         pair.report_unreachable();
-        // The small entries would still fit into the queue, behind a gap.
+        // A full queue drops a large entry, but has room for the small one after it. That one must not be sent out of order.
         for _ in 0..120 {
             pair.propose(1, MIB);
             pair.propose(usize::from(way != Way::Posted), 1000);

@@ -66,7 +66,7 @@ impl Acceptor {
         self.filter_until(socket, pending()).await
     }
 
-    /// Also returns the connection if `impatience` ends before the owner is known.
+    /// If `impatience` resolves before the owner is known, the connection goes to the application.
     pub(super) async fn filter_until(
         &self,
         socket: TcpStream,

@@ -31,7 +31,7 @@ impl Lobby {
     pub(super) async fn wait_for_room(&self, has_room: impl Fn(usize) -> bool) {
         loop {
             let seats = self.seats.load(Relaxed);
-            // Even without spare files, one client must not keep the peers out.
+            // Accept a second connection even if few files are left. Otherwise one waiting client would block all peers.
             let is_full = seats > 1 && !has_room(seats);
             self.is_full
                 .send_if_modified(|was_full| std::mem::replace(was_full, is_full) != is_full);
@@ -68,7 +68,7 @@ impl Drop for Seat {
 pub(super) fn can_spare_file(listener: &impl std::os::fd::AsFd, seats: usize) -> bool {
     use std::os::fd::AsRawFd;
     let limit = files_max();
-    // A new file gets the lowest free number. So at least that many files are open.
+    // A new file gets the lowest free descriptor. So its descriptor is a lower bound for the number of open files.
     let open = || usize::try_from(listener.as_fd().try_clone_to_owned().ok()?.as_raw_fd()).ok();
     seats <= limit / 8 && open().is_some_and(|open| open < limit / 4 * 3)
 }

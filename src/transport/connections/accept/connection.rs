@@ -349,7 +349,7 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
         });
         #[allow(clippy::indexing_slicing, reason = "the array has a place for both values")]
         let room = &context.chunked_room[usize::from(self.is_peer)];
-        // Small messages on one lane must not excuse another lane that is stuck.
+        // Only large messages get receipts. A receipt for a small one would extend the timeout of another lane that is stuck.
         let is_large = request.body.bytes_left().is_none_or(|bytes| bytes >= RECEIPT_BYTES_MIN);
         let body = self.body(&mut request.body);
         body.timeout.receipts = peer.as_ref().filter(|_| is_large).map(|it| it.receipts.clone());

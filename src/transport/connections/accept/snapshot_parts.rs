@@ -43,7 +43,7 @@ const WAITING_PARTS: usize = 4;
 /// How long a request waits for the handler at most, before it gets the status [`BUSY`].
 const BUSY_AFTER: Duration = Duration::from_secs(1);
 
-/// The time for the bytes of a sender that shows in other ways that it lives.
+/// The read timeout for a sender that knows [`PartKind::Wait`]. Its requests show that it is alive, so it may send no data for long.
 const NO_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// How many finished snapshots are remembered, for senders that have missed the response.
@@ -272,7 +272,7 @@ impl AsyncRead for JoinedParts {
     ) -> Poll<io::Result<()>> {
         if self.current.is_empty() && !self.has_ended {
             let canceled = || io::Error::new(io::ErrorKind::UnexpectedEof, "it was canceled");
-            // A slow handler shall not work through the backlog of a canceled snapshot.
+            // If the snapshot is canceled, the handler does not get the parts that still wait for it.
             if self.waiting.is_closed() && self.waiting.len() > WAITING_PARTS {
                 return Poll::Ready(Err(canceled()));
             }

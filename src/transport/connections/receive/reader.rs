@@ -31,7 +31,7 @@ use tokio::time::{Instant, timeout};
 /// Otherwise they would cross the link only afterwards. A link of 10 Mbit/s carries this much within the read timeout.
 const UNREAD_APPEND_BYTES: usize = 6 << 20;
 
-/// With fewer bytes in a second, no large entry is on its way.
+/// If fewer bytes arrive in a second, the peer is not sending a large entry.
 const LULL_BYTES_MAX: u64 = 8 << 10;
 
 /// Receives one stream from one peer.
@@ -88,7 +88,7 @@ impl<M: TransportMessage> StreamReader<M> {
         }
     }
 
-    /// Waits while the peer pushes its appends, and many arrive. A dialed stream would end that one, and lose a large entry.
+    /// Waits while many bytes arrive on a pushed stream of appends. A dialed stream would replace it, and lose a half-sent entry.
     async fn await_lull(&self) {
         let Self { context, peer, kind } = self;
         let is_pushed =

@@ -179,7 +179,7 @@ async fn send<M: TransportMessage>(
         // No byte of the body is read yet, so the snapshot can follow a peer that moves.
         let Ok(opened) = peer.while_at(&url, opening).await else { continue };
         *has_parts = matches!(opened, Ok(Some(_)));
-        // A peer that cannot be told to wait would give up during a long build. So the snapshot is then opened again.
+        // A peer that does not know the request `wait` gives up if the body takes long to build. Then open the snapshot again.
         if matches!(opened, Ok(None | Some(parts::Opened { waits: false, .. })))
             && let Source::Later(build) = body.source
         {

@@ -31,7 +31,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout};
 
-/// How many bytes of responses are read during a write. Those to a whole window have a tenth of that.
+/// The most bytes of responses that are read during a write. The responses to a whole window of parts need a tenth of this.
 const RESPONSES_BYTES_MAX: usize = 64 << 10;
 
 /// A snapshot that the peer expects.

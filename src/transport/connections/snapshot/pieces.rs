@@ -28,7 +28,7 @@ type Reading = Pin<Box<dyn Future<Output = io::Result<(Source, Unread, Piece)>> 
 /// The next bytes of a body. An empty piece is its end.
 pub(super) struct Piece {
     pub(super) bytes: Vec<u8>,
-    /// The CRC-32C of the body up to the end of this piece, if it is computed.
+    /// The CRC-32C of all bytes up to the end of this piece. `None` if the snapshot is sent without checksums.
     pub(super) checksum: Option<u32>,
 }
 

@@ -67,7 +67,7 @@ impl Addresses {
         self.urls.iter().cycle().skip(self.current).take(self.urls.len())
     }
 
-    /// If both streams fail at the same address, the second call changes nothing. So no address is skipped.
+    /// Switches to the next URL if `url` is the current one. So two streams that fail at the same URL switch only once.
     pub(super) fn skip(&mut self, url: &PeerUrl) {
         if self.urls.get(self.current) == Some(url) {
             self.current = (self.current + 1) % self.urls.len();

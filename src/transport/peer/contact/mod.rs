@@ -24,9 +24,9 @@
 //!
 //! Three rules connect the parts:
 //!
-//! - The named address is the truth. A process that is no longer behind it displaces nobody.
+//! - The peer is the process at the address that the embedder has named. An earlier process cannot take over its streams.
 //! - A sign of life ends the pauses between dials.
-//! - An open stream outweighs a failed dial: the member stays active, and does not count as old.
+//! - While a stream is open, a failed dial does not make the member inactive, or mark it as running the old network.
 
 mod addresses;
 mod failures;
@@ -114,7 +114,7 @@ pub(crate) struct Contact {
     readers: [Claim; 2],
     /// The address of the last dialed stream of each kind, until the peer is reported as gone.
     last_urls: [Option<PeerUrl>; 2],
-    /// A stream from the peer has opened, so its silence would be news.
+    /// Whether a stream from the peer has opened since the peer was last found silent.
     was_heard: bool,
     active_since: Option<Instant>,
     disconnections: u64,
@@ -308,7 +308,7 @@ impl Contact {
         let is_connected = self.has_reader(|reader| self.addresses.has_address(reader));
         let answers = self.count(Role::Dialed) > 0;
         let is_occupant = answers && claim.process == self.process();
-        // A sender that announces another URL may have moved there, unknown to this member. So it is no rival.
+        // A sender that announces another URL may be the peer itself, after a move that this member does not know yet.
         let is_second = answers && self.process().is_some() && self.addresses.may_name(&claim.urls);
         let is_at_old_address = claim.from.is_some_and(|from| self.addresses.has_lost(from));
         let is_rival = match claim.process {
@@ -410,7 +410,7 @@ impl Contact {
         self.addresses.has_address(address)
     }
 
-    /// Whether an outgoing stream is read at an address that matches.
+    /// Whether an outgoing stream is open to an IP address for which `matches` returns true.
     pub(crate) fn has_reader(&self, matches: impl Fn(IpAddr) -> bool) -> bool {
         let mut readers = self.readers.iter().zip(self.open[Role::Outgoing as usize]);
         readers.any(|(reader, open)| open > 0 && reader.from.is_some_and(&matches))

@@ -34,7 +34,7 @@ pub(super) struct Occupant {
     superseded: Vec<Process>,
     /// Another process may have taken the address.
     pub(super) is_doubted: bool,
-    /// When a superseded process has last caused a doubt.
+    /// When a request of a replaced process last caused a check of the address.
     last_rare_doubt: Option<Instant>,
 }
 
@@ -59,7 +59,7 @@ impl Occupant {
         self.superseded.contains(&process)
     }
 
-    /// Does what [`doubt`](Self::doubt) does, at a limited rate. A name seldom returns to an earlier process.
+    /// Like [`doubt`](Self::doubt), but at a limited rate. A host name seldom points to an earlier process again.
     pub(super) fn doubt_rarely(&mut self, now: Instant) -> bool {
         let is_due = self.last_rare_doubt.is_none_or(|last| now - last >= RECHECK_PERIOD);
         if is_due {
@@ -68,7 +68,7 @@ impl Occupant {
         is_due && self.doubt()
     }
 
-    /// Returns whether the doubt is new. A process that does not name itself cannot be checked.
+    /// Asks for a check of which process answers. Returns false if one is already due, or if the process sends no id.
     pub(super) fn doubt(&mut self) -> bool {
         self.process.is_some() && !std::mem::replace(&mut self.is_doubted, true)
     }

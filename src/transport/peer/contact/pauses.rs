@@ -64,7 +64,7 @@ impl Pauses {
 
     /// Records a sign of life. Returns whether it ends the pauses.
     ///
-    /// Of many requests in a row only the first is news. A peer that cannot be dialed may send them for ever.
+    /// Only the first of many requests in a row ends the pauses. A peer that cannot be dialed may never stop sending them.
     pub(super) fn heard(
         &mut self,
         process: Option<Process>,

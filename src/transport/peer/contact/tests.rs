@@ -96,7 +96,7 @@ fn endless_signs_of_life_end_only_a_few_pauses() {
     assert_eq!(contact.wakes(), 5, "a new process is news");
 }
 
-/// Three processes take turns behind one name, and all of them keep asking for streams.
+/// One host name points to three processes, one after the other. All three keep asking for streams.
 #[test]
 fn only_the_last_process_found_is_admitted_while_it_answers() {
     for seed in 0..200 {

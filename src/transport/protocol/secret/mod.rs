@@ -35,7 +35,8 @@ const CLUSTERS_MAX: usize = 256;
 /// **A secret encrypts nothing.** Without TLS, someone on the network path can read and change all traffic, and take over
 /// a connection. They can also test guesses against a recorded proof. So use at least 16 random bytes.
 ///
-/// The first transport or call with a secret derives its keys, which takes milliseconds. Clones share those keys, so keep the value.
+/// The first use of a secret derives keys from it, which takes milliseconds. Clones share those keys.
+/// So create a `Secret` once, and clone it.
 ///
 /// ```
 /// use raftwire::transport::Secret;
