@@ -382,12 +382,12 @@ impl<M: TransportMessage> Transport<M> {
         let mut answering = Vec::new();
         let (mut tasks, phase) = {
             let mut state = self.tasks.state();
-            for (peer, dialers) in std::mem::take(&mut state.readers) {
-                let mut dialers = dialers.into_iter();
-                if self.config.is_duplex {
-                    answering.extend(dialers.next().map(|msgapp| (peer, msgapp)));
+            for (peer, [msgapp, others @ ..]) in std::mem::take(&mut state.readers) {
+                others.iter().for_each(AbortHandle::abort);
+                match self.config.is_duplex {
+                    true => answering.push((peer, msgapp)),
+                    false => msgapp.abort(),
                 }
-                dialers.for_each(|task| task.abort());
             }
             std::mem::take(&mut state.services).iter().for_each(AbortHandle::abort);
             let phase = std::mem::replace(&mut state.phase, Phase::Stopped);
