@@ -13,7 +13,7 @@ pub(crate) const fn varint_len(value: u64) -> usize {
 }
 
 /// Writes `value` to the front of `out`, and returns the length of the varint.
-#[inline]
+#[inline(always)]
 #[allow(clippy::cast_possible_truncation, reason = "a varint has seven bits in each byte")]
 pub(crate) fn put_varint(out: &mut [u8], mut value: u64) -> usize {
     let mut at = 0;

@@ -115,7 +115,7 @@ impl Encoder {
     /// Queues the common AppEntries frame in one pass: one valid, normal entry, whose payload is copied.
     ///
     /// Returns `None` and queues nothing if the message needs the general encoder.
-    #[inline]
+    #[inline(always)]
     fn put_single<M: RaftMessage>(&mut self, message: &M, queue: &mut WriteQueue) -> Option<()> {
         let [only] = message.entries() else { return None };
         let (head, entry, State { term, index }) = (message.head(), M::entry(only), self.state);
