@@ -220,6 +220,10 @@ impl LinkTask {
         };
         let bytes_max =
             check_calls_response(&response, &text, &context.identity)?.min(config.call_bytes_max);
+        let process = Process::of(&response.headers);
+        if process.is_some() {
+            peer.contact().found(url, process);
+        }
         link.open(bytes_max);
         let mut duplex = Duplex::new(client.socket, client.received, config, peer.receipts.clone());
         let mut inbox = Inbox::new(bytes_max.max(ERROR_BYTES_MAX));
@@ -243,7 +247,6 @@ impl LinkTask {
             let result = read.and_then(|()| duplex.write(cx, |out| link.encode(out, waker)));
             result.err().map_or(Poll::Pending, Poll::Ready)
         });
-        let process = Process::of(&response.headers);
         let moved =
             |peer: &Peer| peer.contact().is_superseded(process).then_some(ConnectionError::Moved);
         let (Ok(error) | Err(error)) = peer.unless(moved, error).await;

@@ -122,9 +122,10 @@ impl<M: TransportMessage> Transport<M> {
     /// Ends all streams with `member`, and forgets it. Unlike [`remove_peer`](Self::remove_peer), this is no ban, and lifts one.
     ///
     /// Use this if the member may be added again. Until then the transport treats it like any member that it does not know.
+    /// The messages that are queued for it are still sent, so it can learn of its removal.
     pub fn forget_peer(&self, member: MemberId) {
         let state = self.tasks.state();
-        end(state, self.peers.remove(member, false));
+        end(state, self.peers.remove(member, false), Close::WhenWritten);
     }
 
     /// Ends all streams with `member`, and bans it, because it was removed from the cluster for good.
@@ -133,7 +134,7 @@ impl<M: TransportMessage> Transport<M> {
     /// be a peer: after a restart, call this for all members that were removed earlier.
     pub fn remove_peer(&self, member: MemberId) {
         let state = self.tasks.state();
-        end(state, self.peers.remove(member, true));
+        end(state, self.peers.remove(member, true), Close::AtOnce);
     }
 
     /// Ends all streams with all peers and remotes, and forgets them.
@@ -142,7 +143,7 @@ impl<M: TransportMessage> Transport<M> {
     /// in etcd's dialects they get `404 Not Found` until you add them again.
     pub fn remove_all_peers(&self) {
         let state = self.tasks.state();
-        end(state, self.peers.remove_all());
+        end(state, self.peers.remove_all(), Close::AtOnce);
     }
 
     /// Says whether a membership names `member`. If none does, the transport forgets it once it is silent or unused.
@@ -190,12 +191,16 @@ impl<M: TransportMessage> Transport<M> {
 /// Ends the tasks and streams of members that are no longer known.
 ///
 /// The caller has removed them under the same lock, so that `add_peer` cannot come in between.
-fn end<M>(mut state: MutexGuard<'_, TaskState<M>>, peers: impl IntoIterator<Item = Arc<Peer>>) {
+fn end<M>(
+    mut state: MutexGuard<'_, TaskState<M>>,
+    peers: impl IntoIterator<Item = Arc<Peer>>,
+    close: Close,
+) {
     let peers = Vec::from_iter(peers);
     let dialers = peers.iter().filter_map(|peer| state.readers.remove(&peer.id));
     dialers.flatten().for_each(|task| task.abort());
     drop(state);
-    peers.iter().for_each(|peer| peer.close(Close::AtOnce));
+    peers.iter().for_each(|peer| peer.close(close));
 }
 
 /// Forgets the learned remotes and unnamed peers whose time is over.
@@ -204,6 +209,6 @@ pub(super) async fn forget_expired<M>(peers: Arc<Peers>, tasks: Weak<Tasks<M>>) 
         sleep(CHECK_PERIOD).await;
         let Some(tasks) = tasks.upgrade() else { return };
         let state = tasks.state();
-        end(state, peers.expire(check % CHECKS_PER_USE == 0));
+        end(state, peers.expire(check % CHECKS_PER_USE == 0), Close::AtOnce);
     }
 }

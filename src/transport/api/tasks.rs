@@ -124,13 +124,9 @@ impl<M: TransportMessage> TaskState<M> {
             let peer = peer.clone();
             self.spawn(|context| StreamReader { context, peer, kind }.run())
         });
-        let probed = peer.clone();
-        let mut has_dialect = false;
-        let prober = self.spawn(|context| {
-            has_dialect = context.identity.dialect.is_some();
-            Prober::new(context, probed).run()
-        })?;
+        let prober = self.spawn(|context| Prober::new(context, peer.clone()).run())?;
         self.readers.insert(peer.id, [msgapp?, message?, prober]);
+        let has_dialect = matches!(&self.phase, Phase::Started { context, .. } if context.identity.dialect.is_some());
         for kind in StreamKind::ALL.into_iter().filter(|_| has_dialect) {
             // The task ends with the peer, after it has written what is queued.
             self.spawn(|context| push_streams(context, peer.clone(), kind))?;

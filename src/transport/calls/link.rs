@@ -120,6 +120,11 @@ impl Link {
         !state.is_retired && self.ended.get().is_none()
     }
 
+    /// Whether the link is being dialed, or has an open call.
+    pub(crate) fn is_busy(&self) -> bool {
+        !self.dialing.is_closed() || !self.state().calls.is_empty()
+    }
+
     /// Returns whether the link has retired and has no open call. It then ends, under the same lock that a new call needs.
     pub(crate) fn end_if_retired(&self) -> bool {
         let state = self.state();

@@ -22,7 +22,7 @@ use super::packed_request::pack_request;
 use crate::transport::net::client::HttpClient;
 use crate::transport::net::first::{First, first};
 use crate::transport::net::progress::ProgressTimeout;
-use crate::transport::net::receipts::{Flow, Watch};
+use crate::transport::net::receipts::{Flow, POSTED_BYTES_MIN, Watch};
 use crate::transport::peer::Peer;
 use crate::transport::peer::contact::{Reporter, Role};
 use crate::transport::protocol::identity::Process;
@@ -52,6 +52,9 @@ const FORMAT: BatchFormat = BatchFormat { is_chunked: false, is_vectored: true, 
 
 /// How long an unused connection may be used again. etcd closes it after 5 s.
 const REUSE_MAX: Duration = Duration::from_secs(4);
+
+/// The pause between two probes of a lost peer is the length of its outage, divided by this number.
+const OUTAGE_PER_PROBE: u32 = 200;
 
 /// Sends the messages of one lane to one peer.
 pub(crate) struct PipelineWriter<M> {
@@ -126,7 +129,9 @@ impl<M: TransportMessage> PipelineWriter<M> {
     async fn await_return(&self) {
         let control = self.peer.pipeline(PipelineLane::Control);
         loop {
-            sleep(self.context.config.redial.wait_min / 2).await;
+            let Redial { wait_min, wait_max } = self.context.config.redial;
+            let outage = self.peer.contact().silent_for(Instant::now());
+            sleep((outage / OUTAGE_PER_PROBE).min(wait_max / 2).max(wait_min / 2)).await;
             // If the control lane pauses too, it probes for all lanes.
             let probes = matches!(self.lane, PipelineLane::Control) || control.is_open();
             if probes && self.answers_probe().await {
@@ -162,6 +167,9 @@ impl<M: TransportMessage> PipelineWriter<M> {
                 sleep(wait_min / 2).await;
                 // A request on a new connection takes longer than one that has begun earlier, unless that one hangs.
                 let round_trip = peer.probes.stats().round_trip;
+                // After a restart or a move, a hanging request is likelier than a slow link that no probe has measured yet.
+                let is_new = peer.contact().has_new_reader(kind);
+                let round_trip = round_trip.or(is_new.then_some(Duration::ZERO));
                 let within = round_trip.map_or(wait_max, |it| wait_min.saturating_add(it * 8));
                 let _ = timeout(within, Box::pin(self.answers_probe())).await;
                 sleep(wait_min / 2).await;
@@ -304,8 +312,8 @@ impl<M: TransportMessage> Attached<M> {
             written?.map_err(ConnectionError::Io)?;
         }
         let mut progress = ProgressTimeout::new(config.timeouts.head);
-        // A receipt does not name its lane. So only large requests use receipts to extend their timeout.
-        let (mut watch, is_large) = (Watch::new(Flow::Posted), batch.buffer().len() >= 8 << 10);
+        let mut watch = Watch::new(Flow::Posted);
+        let is_large = batch.buffer().len() as u64 >= POSTED_BYTES_MIN;
         let response = poll_fn(|cx| {
             if is_large {
                 watch.check(&self.peer.receipts, &client.socket, &mut progress);
@@ -349,8 +357,14 @@ impl<M: TransportMessage> Attached<M> {
         .inspect_err(|_| client.failed())?;
         watch.end(&client.socket);
         if response.status != 204 {
-            let (text, _) = client.text(&response, config.timeouts.head).await;
-            return Ok(check_post_response(&response, &text, &self.context.identity).err());
+            let (text, is_complete) = client.text(&response, config.timeouts.head).await;
+            let refusal = check_post_response(&response, &text, &self.context.identity).err();
+            // A process that was replaced gets 409 for each message. Each would cost its peer a handshake.
+            let is_idle = is_complete && batch.buffer().is_empty() && client.received.is_empty();
+            if response.status == 409 && response.keeps_alive() && is_idle {
+                self.client = Some((client, Instant::now()));
+            }
+            return Ok(refusal);
         }
         if !batch.buffer().is_empty() {
             // The peer cannot have received the whole message. The rest of it must not precede another request.

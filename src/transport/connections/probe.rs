@@ -41,31 +41,32 @@ impl<M: TransportMessage> Prober<M> {
 
     /// Probes the peer until the task is aborted.
     pub(crate) async fn run(mut self) {
-        let timeouts = self.context.config.timeouts;
-        let mut next = Instant::now() + timeouts.probe;
+        let period = self.context.config.timeouts.probe;
+        let mut next = Instant::now() + period;
         loop {
             let peer = self.peer.clone();
             let doubted = peer.until(|peer| peer.contact().take_doubt().then_some(()));
-            if let First::Left(()) = first(doubted, self.wait_until(next)).await {
-                self.check_occupant().await;
-                continue;
+            // A doubt also ends a probe that has begun. It may hang at a dead process, while the successor is refused.
+            match first(doubted, self.probe_at(next)).await {
+                First::Left(()) => self.check_occupant().await,
+                First::Right(()) => next = Instant::now() + period,
             }
-            next = Instant::now() + timeouts.probe;
-            let Some(url) = peer.contact().url() else {
-                continue;
-            };
-            // A lookup may have ended after the dial that has started it.
-            let addresses = self.context.dialer.names.addresses(&url);
-            peer.contact().resolved(&url, &addresses, None);
-            let probe = peer.while_at(&url, timeout(timeouts.head, self.probe(&url)));
-            let Ok(probe) = probe.await else {
-                continue;
-            };
-            match probe.unwrap_or(Err(ConnectionError::DialTimeout(timeouts.head))) {
-                Ok(measurement) => self.succeeded(measurement),
-                Err(error) => self.failed(&url, &error),
-            }
-            next = Instant::now() + timeouts.probe;
+        }
+    }
+
+    async fn probe_at(&mut self, time: Instant) {
+        self.wait_until(time).await;
+        let (peer, within) = (self.peer.clone(), self.context.config.timeouts.head);
+        let Some(url) = peer.contact().url() else { return };
+        // A lookup may have ended after the dial that has started it.
+        let addresses = self.context.dialer.names.addresses(&url);
+        peer.contact().resolved(&url, &addresses, None);
+        let Ok(probe) = peer.while_at(&url, timeout(within, self.probe(&url))).await else {
+            return;
+        };
+        match probe.unwrap_or(Err(ConnectionError::DialTimeout(within))) {
+            Ok(measurement) => self.succeeded(measurement),
+            Err(error) => self.failed(&url, &error),
         }
     }
 

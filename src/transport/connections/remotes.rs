@@ -39,9 +39,12 @@ impl<M: 'static> TaskContext<M> {
     pub(crate) fn hear(&self, from: MemberId, headers: &Headers) -> bool {
         self.learn_sender(from, headers);
         let Some(peer) = self.peers.receiver(from) else { return true };
-        let (mut contact, process) = (peer.contact(), Process::of(headers));
-        contact.asked(process, Instant::now());
-        !contact.is_superseded(process)
+        let process = Process::of(headers);
+        peer.contact().asked(process, Instant::now());
+        let is_superseded = peer.contact().is_superseded(process);
+        // The nodes on an old network hear that process. If it moved only them to a higher term, they would have no leader.
+        !is_superseded
+            || self.peers.receivers().iter().any(|it| it.contact().is_old() == Some(true))
     }
 
     /// Decides whether the member `from` may open a stream.

@@ -129,6 +129,10 @@ impl<M: 'static> MessageHandler<M> for GroupRouter<M> {
         self.for_snapshot(group)?.expect_snapshot(group).map(|_| end)
     }
 
+    fn lifts_ban(&self, from: MemberId, group: GroupId, message: &M) -> bool {
+        self.find(group).is_some_and(|handler| handler.lifts_ban(from, group, message))
+    }
+
     fn event(&self, event: &Event<'_>) {
         if event.is_traffic() {
             return self.fallback.iter().for_each(|fallback| fallback.event(event));

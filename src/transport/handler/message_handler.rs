@@ -106,6 +106,13 @@ pub trait MessageHandler<M>: Send + Sync + 'static {
         Ok(None)
     }
 
+    /// Returns whether a message of a banned member proves that it has been added again.
+    #[doc(hidden)]
+    fn lifts_ban(&self, from: MemberId, group: GroupId, message: &M) -> bool {
+        let _ = (from, group, message);
+        false
+    }
+
     /// Handles an event of a stream or of sent messages. Does nothing by default.
     fn event(&self, event: &Event<'_>) {
         let _ = event;

@@ -7,6 +7,7 @@
 use super::first::{First, first};
 use super::socket::ResolveFuture;
 use crate::transport::{BoxSocket, PeerUrl};
+use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -177,17 +178,23 @@ impl Name {
     }
 
     /// Tries all addresses. Each dial starts a little later than the one before.
+    ///
+    /// While a dial hangs, an address that has refused is tried again. The peer may be restarting there.
     async fn try_addresses<F: Future<Output = io::Result<BoxSocket>>>(
         &self,
         dial: &impl Fn(SocketAddr) -> F,
     ) -> io::Result<(BoxSocket, SocketAddr)> {
         let mut waiting = self.state().addresses.clone().into_iter().peekable();
+        let mut refused = VecDeque::new();
         let mut error = io::Error::new(ErrorKind::NotFound, "the host name has no address");
         let (mut running, mut head_start) = (Vec::new(), pin!(sleep(ADDRESS_HEAD_START)));
         poll_fn(|cx| {
             loop {
-                let is_due = |_: &_| running.is_empty() || head_start.as_mut().poll(cx).is_ready();
-                if let Some((address, _)) = waiting.next_if(is_due) {
+                let may_retry = !running.is_empty() && !refused.is_empty();
+                let is_due = (waiting.peek().is_some() || may_retry)
+                    && (running.is_empty() || head_start.as_mut().poll(cx).is_ready());
+                let next = || waiting.next().map(|it| it.0).or_else(|| refused.pop_front());
+                if let Some(address) = is_due.then(next).flatten() {
                     running.push((address, Box::pin(dial(address))));
                     let is_wrong = waiting.peek().is_some_and(|(_, is_wrong)| *is_wrong);
                     let time = if is_wrong { WRONG_HEAD_START } else { ADDRESS_HEAD_START };
@@ -207,16 +214,22 @@ impl Name {
                     };
                 };
                 let (address, _) = running.remove(at);
-                match dialed {
+                let last = match dialed {
                     Ok(socket) => {
-                        running.iter().take(at).for_each(|(slower, _)| self.failed(*slower, false));
+                        let slower = running.iter().take(at).map(|it| &it.0);
+                        refused.iter().chain(slower).for_each(|it| self.failed(*it, false));
                         return Poll::Ready(Ok((socket, address)));
                     }
-                    // Prefer to report a TLS error. It is more useful than a refused connection at another address.
-                    Err(_) if error.kind() == ErrorKind::InvalidData => {}
-                    Err(last) => error = last,
+                    Err(last) => last,
+                };
+                match last.kind() {
+                    ErrorKind::ConnectionRefused => refused.push_back(address),
+                    _ => self.failed(address, false),
                 }
-                self.failed(address, false);
+                // Prefer to report a TLS error. It is more useful than a refused connection at another address.
+                if error.kind() != ErrorKind::InvalidData {
+                    error = last;
+                }
             }
         })
         .await

@@ -19,6 +19,9 @@ use tokio::time::Instant;
 /// A receipt is sent only if this many bytes arrive in a heartbeat period. So a nearly idle connection can still time out.
 const PROGRESS_BYTES_MIN: u64 = 1 << 10;
 
+/// A receipt does not name its lane. So only posted messages of this size get receipts, and extend their timeout by them.
+pub(crate) const POSTED_BYTES_MIN: u64 = 16 << 10;
+
 /// The connections whose progress a receipt reports, in the order of their bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flow {

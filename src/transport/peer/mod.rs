@@ -3,6 +3,7 @@
 //! `contact` has all that this member believes about it, and `watch.rs` lets tasks wait for a change of that.
 //! `peers.rs` has the set of all peers. The queues and their writers are in `send`.
 
+mod changes;
 pub(crate) mod contact;
 pub(crate) mod detection;
 pub(crate) mod peers;
@@ -13,6 +14,7 @@ pub(crate) mod watch;
 use crate::raftpb::RaftMessage;
 use crate::transport::calls::PeerCalls;
 use crate::transport::net::receipts::Receipts;
+use crate::transport::peer::changes::Changes;
 use crate::transport::peer::contact::Contact;
 use crate::transport::peer::detection::Detection;
 use crate::transport::peer::repeats::Repeats;
@@ -31,7 +33,9 @@ use std::ops::Add;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use tokio::sync::{Notify, oneshot};
+#[cfg(feature = "etcd-2")]
+use tokio::sync::Notify;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 /// Another member of the cluster: its addresses and the streams to and from it.
@@ -39,8 +43,8 @@ use tokio::time::Instant;
 pub(crate) struct Peer {
     pub(crate) id: MemberId,
     contact: Mutex<Contact>,
-    /// Notified when the contact changes, and when the peer is cut or closed.
-    changed: Notify,
+    /// Announces when the contact changes, and when the peer is cut or closed.
+    changes: Changes,
     detection: Arc<Detection>,
     /// See [`TransportConfig::large_bytes`].
     large_bytes: usize,
@@ -126,7 +130,7 @@ impl Peer {
             id,
             contact: Mutex::new(Contact::new([config.id, id], urls, config.redial, Instant::now())),
             detection,
-            changed: Notify::new(),
+            changes: Changes::default(),
             // Only the streams give each group its share.
             large_bytes: if config.has_groups { usize::MAX } else { config.large_bytes },
             has_groups: config.has_groups,
@@ -303,7 +307,7 @@ impl Peer {
             let _last = route.last_way();
             route.is_changed.store(true, Ordering::Relaxed);
         }
-        self.changed.notify_waiters();
+        self.changes.announce();
     }
 
     pub(crate) fn queue(&self, kind: StreamKind) -> &SendQueue {
@@ -346,7 +350,7 @@ impl Peer {
         for queue in self.queues() {
             queue.close(close);
         }
-        self.changed.notify_waiters();
+        self.changes.announce();
     }
 
     pub(crate) fn is_closed(&self) -> bool {
@@ -357,6 +361,13 @@ impl Peer {
     pub(crate) fn accepted(&self) -> u64 {
         let streams: u64 = self.streams.iter().map(|(_, counters)| counters.messages()).sum();
         streams + self.pipeline_counters.messages() + self.calls.answered.load(Ordering::Relaxed)
+    }
+
+    /// Whether a call to the peer is open, or a snapshot is on its way to or from it.
+    pub(crate) fn is_busy(&self) -> bool {
+        let link = self.calls.link.lock().unwrap_or_else(PoisonError::into_inner);
+        link.as_ref().is_some_and(|link| link.is_busy())
+            || self.snapshots_sent.stats().in_flight + self.snapshots_received.stats().in_flight > 0
     }
 
     /// Returns receivers that resolve once all messages queued now are written or lost.

@@ -178,7 +178,7 @@ impl Peers {
     /// Removes the members whose time is over, and returns them. `checks_use` must be true once a minute.
     pub(crate) fn expire(&self, checks_use: bool) -> Vec<Arc<Peer>> {
         let has_expired = |Known { peer, standing, usage }: &mut Known| {
-            let is_unused = checks_use && usage.check(peer.accepted());
+            let is_unused = checks_use && usage.check(peer.accepted()) && !peer.is_busy();
             standing.has_expired(peer.contact().silent_for(Instant::now()), is_unused)
         };
         self.write().known.extract_if(.., has_expired).map(|it| it.peer).collect()
@@ -195,6 +195,10 @@ impl Peers {
             members.banned.remove(&id);
         }
         removed
+    }
+
+    pub(crate) fn lift_ban(&self, id: MemberId) {
+        self.write().banned.remove(&id);
     }
 
     /// Removes all peers and remotes. They do not count as removed from the cluster.

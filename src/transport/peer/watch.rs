@@ -49,7 +49,7 @@ impl Drop for Pending<'_> {
             }
         }
         if effects.has_changed {
-            peer.changed.notify_waiters();
+            peer.changes.announce();
         }
         if effects.has_new_verdict {
             peer.detection.changed.notify_waiters();
@@ -65,13 +65,7 @@ impl Peer {
 
     /// Waits until `check` returns something. It checks first, and then whenever the peer has changed.
     pub(crate) async fn until<T>(&self, check: impl Fn(&Self) -> Option<T>) -> T {
-        loop {
-            let changed = self.changed.notified();
-            match check(self) {
-                Some(found) => return found,
-                None => changed.await,
-            }
-        }
+        self.changes.until(|| check(self)).await
     }
 
     /// Resolves once the peer is closed.

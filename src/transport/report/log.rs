@@ -7,6 +7,7 @@
 use super::event::Loudness;
 use crate::MemberId;
 use crate::transport::{ConnectionError, Direction, Event};
+use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -17,6 +18,9 @@ use tracing::{Span, debug, error, info, warn};
 const LINES_PER_PERIOD: u64 = 50;
 const PERIOD: Duration = Duration::from_secs(10);
 
+/// How many different refusals are remembered, to leave out their repeats.
+const RECENT_MAX: usize = 16;
+
 /// Logs the events of one transport.
 pub(crate) struct EventLog {
     /// The span in which the transport was started.
@@ -25,7 +29,8 @@ pub(crate) struct EventLog {
     refusals: LogLimit,
     /// Requests with the id of a connected member. Other refusals must not hide them.
     stolen_ids: LogLimit,
-    last_stolen: Mutex<Option<(Refusal, Instant)>>,
+    /// The latest refusals that tend to repeat, and when each has last happened.
+    recent: Mutex<VecDeque<(Refusal, Instant)>>,
     others: LogLimit,
 }
 
@@ -38,7 +43,7 @@ impl EventLog {
             span: Span::current(),
             refusals: LogLimit::default(),
             stolen_ids: LogLimit::default(),
-            last_stolen: Mutex::default(),
+            recent: Mutex::default(),
             others: LogLimit::default(),
         }
     }
@@ -69,14 +74,21 @@ impl EventLog {
         }
     }
 
-    /// Whether the last warning about a member's id was for the same sender. A replaced process may keep dialing for hours.
+    /// Whether the same warning was due a moment ago. A replaced process, or one with a wrong secret, may dial for hours.
     fn repeats_refusal(&self, event: &Event<'_>) -> bool {
-        let Event::Refused { from, status: Some(409), reason } = *event else { return false };
-        let refusal = (from.map(|from| from.ip()), reason.to_owned());
-        let mut last = self.last_stolen.lock().unwrap_or_else(PoisonError::into_inner);
-        let now = Instant::now();
-        last.replace((refusal.clone(), now))
-            .is_some_and(|it| it.0 == refusal && now - it.1 < PERIOD)
+        let refusal = match *event {
+            Event::Refused { from, status: Some(401 | 409), reason } => {
+                (from.map(|from| from.ip()), reason.to_owned())
+            }
+            Event::NotAccepted { error } => (None, error.to_string()),
+            _ => return false,
+        };
+        let (mut recent, now) =
+            (self.recent.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let last = recent.iter().position(|it| it.0 == refusal).and_then(|at| recent.remove(at));
+        recent.truncate(RECENT_MAX - 1);
+        recent.push_front((refusal, now));
+        last.is_some_and(|(_, at)| now - at < PERIOD)
     }
 }
 

@@ -267,7 +267,9 @@ impl SendQueue {
                 _ => BATCH_BYTES_MAX,
             };
             batch.start(connection.format, bytes_max);
-            batch.after = flushed.map(|flushed| After { flushed, timer: None });
+            if let Some(flushed) = flushed {
+                batch.after = Some(After { flushed, timer: None });
+            }
             lane.batches.push_back(batch);
             lane.started += 1;
         }

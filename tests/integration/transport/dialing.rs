@@ -257,3 +257,38 @@ async fn dials_a_peer_as_soon_as_it_has_an_address() {
     sleep(ms(1002)).await;
     assert!(one.peer(2).streams.iter().all(|stream| stream.is_incoming_open));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_peer_that_stays_dead_is_dialed_less_and_less_often() {
+    for (has_groups, is_switching, rate_max) in
+        [(false, false, 4), (true, false, 10), (true, true, 10)]
+    {
+        let network = Network::default();
+        let [one, two] = [(1, "one"), (2, "two")].map(|(id, host)| {
+            let member = Member::with(id, &network, |config| config.has_groups = has_groups);
+            network.set(&url(host), Endpoint::Member(member.transport.clone()));
+            member
+        });
+        if is_switching {
+            one.transport.detect_old_peers();
+        }
+        one.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+        two.transport.add_peer(MemberId(1), &[url("one")]).unwrap();
+        sleep(ms(2000)).await;
+        two.transport.stop().await;
+        network.set(&url("two"), Endpoint::Refuses);
+        let mut dials = Vec::new();
+        for _ in 0..3 {
+            for _ in 0..1200 {
+                // In etcd's dialect each message causes a dial, as it does in etcd.
+                if has_groups {
+                    one.send_errors(&[heartbeat(1), append(1, &[1])]);
+                }
+                sleep(ms(50)).await;
+            }
+            dials.push(network.dials().len());
+        }
+        let rate = (dials[2] - dials[1]) / 60;
+        assert!((1..=rate_max).contains(&rate), "{has_groups} {is_switching}: {rate} a second");
+    }
+}

@@ -40,6 +40,7 @@ mod snapshot_parts;
 mod snapshots;
 mod stopping;
 mod strangers;
+mod successors;
 mod support;
 mod tcp;
 mod warnings;

@@ -193,3 +193,15 @@ async fn a_name_may_return_to_a_process_that_it_has_left() {
         assert_eq!([&first, &second].map(|it| it.recorder.messages().len()), expected);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_dial_that_hangs_at_another_address_finds_a_peer_that_has_restarted() {
+    let (names, unplugged) = (Names::default(), Network::default());
+    names.set(&[2, 9], 0);
+    names.plug(2, Endpoint::Refuses);
+    names.plug(9, Endpoint::NeverConnects);
+    let one = names.start_one(&[]);
+    sleep(ms(100)).await;
+    let _two = names.start(2, 2, &unplugged);
+    assert!(time_to_streams(&one).await <= ms(300));
+}

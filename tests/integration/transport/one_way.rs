@@ -162,3 +162,23 @@ async fn a_new_call_avoids_a_connection_that_has_fallen_silent() {
     sleep(ms(2600)).await;
     call().await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_adopted_leader_is_not_forgotten_while_its_snapshot_arrives() {
+    let network = Network::default();
+    let [one, two] = [(1, "one"), (2, "two")].map(|(id, host)| {
+        let member = Member::with(id, &network, |config| {
+            own_dialect(config, host);
+            config.snapshot_limits.uses_threads = false;
+        });
+        network.set(&url(host), Endpoint::Member(member.transport.clone()));
+        member
+    });
+    one.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+    sleep(ms(100)).await;
+    two.transport.adopt_remote(MemberId(1)).unwrap();
+    let body = slow_body(40, ms(5000));
+    let sent =
+        one.transport.send_snapshot_in(raftwire::GroupId(0), MemberId(2), &snapshot(9, 0), body);
+    sent.unwrap().outcome().await.unwrap();
+}

@@ -47,3 +47,21 @@ async fn warns_once_although_the_failures_alternate_and_all_tasks_see_them() {
     assert_eq!(warnings.lines().count(), 1, "{warnings}");
     assert_eq!(member.recorder.events("from 2 failed").len(), 2);
 }
+
+#[tokio::test(start_paused = true)]
+async fn each_side_warns_once_about_a_wrong_secret() {
+    let _second = Dispatch::new(NoSubscriber::new());
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let log = tracing_subscriber::fmt().with_max_level(Level::WARN);
+    let _log = set_default(log.with_writer(file.reopen().unwrap()).finish());
+    let network = Network::default();
+    let [one, two] = [1, 2].map(|id| {
+        let secret = raftwire::transport::Secret::new(format!("the secret of member {id}"));
+        Member::with(id, &network, |it| it.secret = Some(secret))
+    });
+    network.set(&url("two"), Endpoint::Member(two.transport.clone()));
+    one.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+    sleep(ms(60_000)).await;
+    let warnings = std::fs::read_to_string(&file).unwrap();
+    assert_eq!(warnings.lines().count(), 2, "{warnings}");
+}

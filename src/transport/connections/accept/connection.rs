@@ -19,6 +19,7 @@ use crate::transport::connections::outgoing::Outgoing;
 use crate::transport::connections::receive::read_pushed;
 use crate::transport::connections::remotes::claim;
 use crate::transport::net::body::{BodyReader, BodyTimeout};
+use crate::transport::net::receipts::POSTED_BYTES_MIN;
 use crate::transport::net::socket::write_all;
 use crate::transport::peer::contact::Claim;
 use crate::transport::protocol::response::{HttpResponse, write_calls_head, write_push_head};
@@ -113,9 +114,6 @@ enum Requested {
 ///
 /// Pipelined requests then share a write, and a client that never reads holds little memory.
 const RESPONSES_BYTES_MAX: usize = 16 << 10;
-
-/// A posted message gets receipts if it has this many bytes.
-const RECEIPT_BYTES_MIN: u64 = 16 << 10;
 
 /// An accepted connection that has not opened a stream.
 struct Connection<'a, M: TransportMessage> {
@@ -349,8 +347,7 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
         });
         #[allow(clippy::indexing_slicing, reason = "the array has a place for both values")]
         let room = &context.chunked_room[usize::from(self.is_peer)];
-        // Only large messages get receipts. A receipt for a small one would extend the timeout of another lane that is stuck.
-        let is_large = request.body.bytes_left().is_none_or(|bytes| bytes >= RECEIPT_BYTES_MIN);
+        let is_large = request.body.bytes_left().is_none_or(|bytes| bytes >= POSTED_BYTES_MIN);
         let body = self.body(&mut request.body);
         body.timeout.receipts = peer.as_ref().filter(|_| is_large).map(|it| it.receipts.clone());
         #[cfg(feature = "compression")]

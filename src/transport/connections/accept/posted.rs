@@ -104,6 +104,12 @@ impl<M: TransportMessage> TaskContext<M> {
         if self.peers.receiver(from).is_some_and(|sender| sender.is_cut()) {
             return Ok(false);
         }
+        let lifts_ban = || self.handler.lifts_ban(from, group, &message);
+        if self.peers.membership(from) == Membership::Removed
+            && catch_unwind(AssertUnwindSafe(lifts_ban)).unwrap_or(false)
+        {
+            self.peers.lift_ban(from);
+        }
         self.check(from, &message)?;
         if self.is_of_removed(&message) {
             return Ok(false);

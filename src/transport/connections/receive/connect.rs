@@ -189,6 +189,9 @@ impl<'a, M: 'static> Opener<'a, M> {
         let is_other_member = matches!(checked, Err(ConnectionError::MemberMismatch));
         if is_other_member || checked.is_err() && !context.identity.is_cluster_of(&head.headers) {
             client.failed();
+        } else if head.status == 404 {
+            // A member that does not know the sender says so before it checks whom the request is for.
+            client.shun_address(false);
         }
         checked?;
         let (process, mut contact) = (Process::of(&head.headers), peer.contact());

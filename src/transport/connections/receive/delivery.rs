@@ -158,7 +158,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
     ) -> Poll<ConnectionError> {
         // A panic in the handler ends this stream only.
         catch_unwind(AssertUnwindSafe(|| self.poll_once(socket, cx)))
-            .unwrap_or(Poll::Ready(ConnectionError::Panicked))
+            .unwrap_or_else(|_| Poll::Ready(ConnectionError::Panicked))
     }
 
     /// Whether the peer has no reason to send.

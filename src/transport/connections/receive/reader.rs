@@ -76,6 +76,9 @@ impl<M: TransportMessage> StreamReader<M> {
                 Err(ConnectionError::Moved) => peer.contact().reset_pause(*kind),
                 Err(error) => {
                     let is_gone = peer.contact().stream_failed(*kind, url.as_ref(), &error);
+                    if context.peers.detection.is_on() {
+                        peer.contact().expect_old(*kind, &error, Instant::now());
+                    }
                     if is_gone {
                         context.emit(&Event::Gone { peer: peer.id });
                     }

@@ -198,7 +198,11 @@ async fn send<M: TransportMessage>(
         }
         peer.until_moved(&url, whole::send(target, &url, envelope, body)).await?
     };
-    result.await.inspect_err(|_| peer.contact().skip(&url))
+    // Raft would take a snapshot that an earlier process has received for one that its successor has.
+    let process = peer.contact().process();
+    let moved =
+        |peer: &Peer| peer.contact().is_superseded(process).then_some(ConnectionError::Moved);
+    peer.unless(moved, result).await?.inspect_err(|_| peer.contact().skip(&url))
 }
 
 /// Runs `work`. Stops early if the snapshot is canceled, the peer is removed, the transport stops, or `cut_peer` is called.

@@ -94,11 +94,6 @@ impl Addresses {
         !self.announced.is_empty() && self.has_left(urls)
     }
 
-    /// Whether a process that announces `urls` may mean the address of the peer.
-    pub(super) fn may_name(&self, urls: &[PeerUrl]) -> bool {
-        urls.is_empty() || urls.iter().any(|url| self.contains(url) || self.announced.contains(url))
-    }
-
     /// Returns whether the name has lost an address at which the peer was reached. `all` is empty if it is not known.
     pub(super) fn resolved(
         &mut self,

@@ -58,6 +58,9 @@ use verdict::Verdict;
 /// For how long a new peer may be starting. Members seldom start at the same moment.
 const START_TIME_MAX: Duration = Duration::from_secs(10);
 
+/// A peer that is silent for longer is not just restarting.
+const RESTART_TIME_MAX: Duration = Duration::from_secs(100);
+
 /// The answer to a member that asks for a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Membership {
@@ -184,9 +187,14 @@ impl Contact {
 
     /// Records the process that has answered at `url`. It replaces the one before.
     pub(crate) fn found(&mut self, url: &PeerUrl, process: Option<Process>) {
-        if self.addresses.contains(url) && self.occupant.found(url, process) {
+        if !self.addresses.contains(url) {
+            return;
+        }
+        let is_new = self.occupant.found(url, process);
+        self.effects.has_changed |= is_new;
+        // Another process may have opened its streams while the occupant did not answer.
+        if is_new || process.is_some() {
             self.effects.ends_moved = self.readers.each_ref().map(|it| it.process != process);
-            self.effects.has_changed = true;
         }
     }
 
@@ -235,12 +243,18 @@ impl Contact {
     ) -> bool {
         self.unreached(error);
         url.inspect(|url| self.skip(url));
-        // The peer may come back on the old network. It hears nothing from this member until a dial shows that.
-        if is_refusal(error) && self.is_old() == Some(false) && !self.has_streams() {
-            self.pauses.shorten(kind);
-        }
         let last = &mut self.last_urls[kind as usize];
         is_refusal(error) && last.take_if(|last| Some(&*last) == url).is_some()
+    }
+
+    /// Keeps the pause short while a peer restarts, during a switch.
+    ///
+    /// The peer may come back on the old network. It hears nothing from this member until a dial shows that.
+    pub(crate) fn expect_old(&mut self, kind: StreamKind, error: &ConnectionError, now: Instant) {
+        let is_restarting = !self.has_streams() && self.silent_for(now) < RESTART_TIME_MAX;
+        if is_restarting && is_refusal(error) && self.is_old() == Some(false) {
+            self.pauses.shorten(kind);
+        }
     }
 
     /// Records the end of a stream that was dialed at `url`, without a proxy if `is_direct`.
@@ -308,8 +322,7 @@ impl Contact {
         let is_connected = self.has_reader(|reader| self.addresses.has_address(reader));
         let answers = self.count(Role::Dialed) > 0;
         let is_occupant = answers && claim.process == self.process();
-        // A sender that announces another URL may be the peer itself, after a move that this member does not know yet.
-        let is_second = answers && self.process().is_some() && self.addresses.may_name(&claim.urls);
+        let is_second = answers && self.process().is_some();
         let is_at_old_address = claim.from.is_some_and(|from| self.addresses.has_lost(from));
         let is_rival = match claim.process {
             Some(_) => !is_occupant && (is_second || is_at_old_address),
@@ -414,6 +427,12 @@ impl Contact {
     pub(crate) fn has_reader(&self, matches: impl Fn(IpAddr) -> bool) -> bool {
         let mut readers = self.readers.iter().zip(self.open[Role::Outgoing as usize]);
         readers.any(|(reader, open)| open > 0 && reader.from.is_some_and(&matches))
+    }
+
+    /// Whether another process reads this outgoing stream than the one that has last answered a dial.
+    pub(crate) fn has_new_reader(&self, kind: StreamKind) -> bool {
+        let reader = self.readers[kind as usize].process;
+        reader.zip(self.process()).is_some_and(|(reader, occupant)| reader != occupant)
     }
 
     /// Returns the process that has last answered at the peer's address, if it names itself.

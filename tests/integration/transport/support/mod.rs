@@ -93,6 +93,18 @@ pub(crate) fn own_dialect(config: &mut TransportConfig, host: &str) {
     (config.has_groups, config.is_duplex, config.urls) = (true, true, vec![url(host)]);
 }
 
+/// Returns a body that gives one MiB after each `pause`.
+pub(crate) fn slow_body(mebibytes: usize, pause: Duration) -> raftwire::transport::SnapshotBody {
+    let (reader, mut writer) = tokio::io::duplex(64 << 10);
+    tokio::spawn(async move {
+        for _ in 0..mebibytes {
+            sleep(pause).await;
+            let _ = writer.write_all(&vec![7; 1 << 20]).await;
+        }
+    });
+    raftwire::transport::SnapshotBody::from_async(reader, None)
+}
+
 pub(crate) fn pool(budget_bytes: usize) -> Pool {
     let mut config = PoolConfig::default();
     config.budget_bytes = budget_bytes;
