@@ -58,8 +58,9 @@ impl<C: RaftTypes, D> Client<C, D> {
         option: RPCOption,
     ) -> Result<VoteResponse<C>, RPCError<C>> {
         let target = self.target.get();
+        let vote = (message_type == MessageType::VOTE).then(|| request.vote.clone());
         let request = release::vote_request(&target.link.codec, message_type, request);
-        let answer = target.call(request, option.soft_ttl(), Codec::read_vote_answer).await;
+        let answer = target.ask_for_vote(vote, request, option.soft_ttl()).await;
         let Ballot { vote, last, flag } = answer.map_err(|it| rpc_error(RPCTypes::Vote, it))?;
         Ok(VoteResponse::new(vote, last, flag))
     }

@@ -7,9 +7,9 @@ use crate::{RaftTypes, release};
 use openraft::raft::{TransferLeaderRequest, VoteResponse};
 use openraft::storage::RaftStateMachine;
 use openraft::{Raft, Snapshot};
-use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::transport::{Event, MessageHandler, SnapshotReader};
+use raftwire::{GroupId, MemberId};
 use raftwire_openraft_core::BoxError;
 use raftwire_openraft_core::internal::{ANSWER, Ballot, Caller, Link, Place, failure, not_valid};
 use std::io;
@@ -100,6 +100,10 @@ impl<C: RaftTypes, S: RaftStateMachine<C, SnapshotData: Data>> MessageHandler<Me
             Ok(link.codec.vote_answer(Ballot { vote, last: None, flag: true }))
         });
         Ok(())
+    }
+
+    fn lifts_ban(&self, peer: MemberId, _: GroupId, message: &Message) -> bool {
+        self.link.is_of_later_leader(peer, message)
     }
 
     fn event(&self, event: &Event<'_>) {

@@ -17,7 +17,7 @@ use openraft::raft::{
 };
 use openraft::{RPCTypes, Snapshot, SnapshotSegmentId, Vote};
 use raftwire::raftpb::MessageType;
-use raftwire_openraft_core::internal::{Ballot, Codec, Target};
+use raftwire_openraft_core::internal::{Ballot, Target};
 use std::marker::PhantomData;
 use std::time::Duration;
 
@@ -58,9 +58,9 @@ impl<C: RaftTypes, S: Snapshots<C>> RaftNetwork<C> for Client<C, S> {
         VoteRequest { vote, last_log_id: last }: VoteRequest<C::NodeId>,
         option: RPCOption,
     ) -> Result<VoteResponse<C::NodeId>, RpcError<C, RaftError<C::NodeId>>> {
-        let ballot = Ballot { vote, last, flag: false };
+        let ballot = Ballot { vote: vote.clone(), last, flag: false };
         let request = self.target.link.codec.vote_request(MessageType::VOTE, ballot);
-        match self.target.call(request, option.soft_ttl(), Codec::read_vote_answer).await {
+        match self.target.ask_for_vote(Some(vote), request, option.soft_ttl()).await {
             Ok(Ballot { vote, last, flag }) => Ok(VoteResponse::new(vote, last, flag)),
             Err(fault) => Err(wire::error(RPCTypes::Vote, fault)),
         }

@@ -6,9 +6,9 @@ use crate::types::RaftTypes;
 use crate::wire::{self, Nine};
 use openraft::Raft;
 use openraft::raft::{VoteRequest, VoteResponse};
-use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::transport::{Event, MessageHandler, SnapshotReader};
+use raftwire::{GroupId, MemberId};
 use raftwire_openraft_core::internal::{ANSWER, Ballot, Caller, Link, Place, failure, not_valid};
 use std::io;
 use std::marker::PhantomData;
@@ -73,6 +73,10 @@ impl<C: RaftTypes, S: Snapshots<C>> MessageHandler<Message> for Server<C, S> {
             Ok(Message { commit: ANY_LENGTH, ..own.codec.vote_answer(ballot) })
         });
         Ok(())
+    }
+
+    fn lifts_ban(&self, peer: MemberId, _: GroupId, message: &Message) -> bool {
+        self.link.is_of_later_leader(peer, message)
     }
 
     fn event(&self, event: &Event<'_>) {

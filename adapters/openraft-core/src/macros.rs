@@ -12,9 +12,9 @@ macro_rules! define_host {
         ///
         /// Its nodes have its id in all groups, except for a [replica](crate::Network::with_replica).
         ///
-        /// A host dials a node once one of its groups sends to that node, or has accepted it as the leader. It goes on until
-        /// [`remove_peer`](Transport::remove_peer) of its [`transport`](Self::transport) is called. That also refuses the node
-        /// in all groups, until `add_peer` names it again. So call it only for a host that has left for good.
+        /// A host dials the nodes that its groups send to or follow, and forgets those that no group names.
+        /// [`remove_peer`](Transport::remove_peer) of its [`transport`](Self::transport) bans a node in all groups, until
+        /// [`add_node`](Self::add_node) or a new membership names it, it becomes the leader, or the host restarts.
         ///
         /// All clones are the same host.
         #[derive(Clone, Debug)]

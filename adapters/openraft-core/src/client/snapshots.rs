@@ -1,15 +1,12 @@
-//! Sends and installs a snapshot. It has no deadline of its own: the transport ends a transfer that stands still.
+//! Sends a snapshot. It has no deadline of its own: the transport ends a transfer that stands still.
 
 use super::target::{Fault, Target};
 use crate::format::BoxError;
-use crate::group::link::{Caller, Link};
 use crate::host::calls::Kind;
 use crate::wire::Codec;
 use crate::wire::release::Release;
 use raftwire::raftpb::Message;
-use raftwire::transport::{Alarm, SentSnapshot, SnapshotBody, SnapshotReader};
-use std::io;
-use std::sync::Arc;
+use raftwire::transport::{Alarm, SentSnapshot, SnapshotBody};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -52,23 +49,6 @@ impl<R: Release> Target<R> {
             confirmed().await?;
         }
         Ok(answer)
-    }
-}
-
-impl<R: Release> Link<R> {
-    /// Runs `installation` as a task, and sends its answer. The transport reports no success before that.
-    pub fn install(
-        self: &Arc<Self>,
-        caller: Caller,
-        reader: &mut SnapshotReader,
-        installation: impl Future<Output = io::Result<Message>> + Send + 'static,
-    ) {
-        let link = self.clone();
-        reader.wait_for(
-            self.host
-                .runtime
-                .spawn(async move { installation.await.map(|answer| link.answer(caller, answer)) }),
-        );
     }
 }
 

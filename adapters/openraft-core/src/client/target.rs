@@ -8,7 +8,7 @@ use crate::group::throttle::Throttle;
 use crate::host::calls::{Call, Kind};
 use crate::wire::id::{from_number, member_id};
 use crate::wire::release::Release;
-use crate::wire::{self, Codec};
+use crate::wire::{self, Ballot, Codec};
 use raftwire::raftpb::Message;
 use raftwire::transport::{Alarm, SendError};
 use raftwire::{GroupId, MemberId};
@@ -111,6 +111,9 @@ impl<R: Release> Target<R> {
         match wire::read_failure(&answer) {
             Some(failure) if Places::were_full(&failure) => Err(Fault::Busy(self.record(failure))),
             Some(failure) => Err(self.refused(failure)),
+            None if answer.reject && answer.context == wire::lost_answers().context => {
+                Err(self.broken("it has lost answers"))
+            }
             None => read(&self.link.codec, &answer)
                 .map_err(|error| self.broken(format_args!("the answer is not valid: {error}"))),
         }
@@ -124,6 +127,18 @@ impl<R: Release> Target<R> {
         read: impl FnOnce(&Codec<R>, &Message) -> Result<T, BoxError>,
     ) -> Result<T, Fault<R::Id>> {
         self.call_with(&mut Alarm::default(), request, within, read).await
+    }
+
+    /// Asks for the node's vote. `vote` is that of this candidate, or `None` for a pre-vote.
+    pub async fn ask_for_vote(
+        &self,
+        vote: Option<R::Vote>,
+        request: Result<Message, BoxError>,
+        within: Duration,
+    ) -> Result<Ballot<R>, Fault<R::Id>> {
+        let answer = self.call(request, within, Codec::read_vote_answer).await;
+        vote.inspect(|vote| self.link.leaders().asked(vote, answer.is_ok()));
+        answer
     }
 
     /// Does what [`call`](Self::call) does, with a timer that the caller keeps.

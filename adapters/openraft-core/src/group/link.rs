@@ -1,5 +1,6 @@
 //! What all parts of one group on one host share.
 
+use super::leaders::Leaders;
 use super::places::{Place, Places};
 use super::replica::{Replica, Route};
 use super::throttle::Throttle;
@@ -12,9 +13,10 @@ use crate::wire::recent::Recent;
 use crate::wire::release::Release;
 use crate::wire::{self, Ballot, Codec, Meta};
 use raftwire::raftpb::{Message, MessageType};
-use raftwire::transport::{Commits, Event, MessageHandler};
+use raftwire::transport::{
+    Commits, Event, MessageClass, MessageHandler, SnapshotReader, StreamKind,
+};
 use raftwire::{GroupId, MemberId};
-use std::borrow::Cow;
 use std::fmt;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -50,8 +52,9 @@ pub struct Link<R: Release> {
     /// Whether the log keeps enough entries for a straggler.
     pub(crate) may_defer: AtomicBool,
     commits: Mutex<Commits>,
-    /// The latest leader that has sent an append, and how many entries it has called committed.
-    committed: Mutex<(Rank<R>, u64)>,
+    leaders: Mutex<Leaders<R>>,
+    /// Whether an answer was lost since the leader was last told so.
+    has_lost_answers: AtomicBool,
     /// The log id of the last membership. `None` before the first one.
     pub(super) membership: Mutex<Option<Option<R::LogId>>>,
     /// The last leader that raft has accepted.
@@ -60,9 +63,6 @@ pub struct Link<R: Release> {
     last_fault: Mutex<Option<(Instant, String)>>,
     refusals: Throttle,
 }
-
-/// The term and the node of a vote. Raft accepts no leader whose rank is below that of its own vote.
-type Rank<R> = (Option<u64>, Option<<R as Release>::Id>);
 
 impl<R: Release> Link<R> {
     /// Replaces an earlier network of the group. Requests get an error until [`serve`](Self::serve).
@@ -78,7 +78,8 @@ impl<R: Release> Link<R> {
             is_served: AtomicBool::new(false),
             may_defer: AtomicBool::new(false),
             commits: Mutex::default(),
-            committed: Mutex::default(),
+            leaders: Mutex::new(Leaders::new()),
+            has_lost_answers: AtomicBool::new(false),
             membership: Mutex::default(),
             leader: AtomicU64::new(0),
             new_leader: Notify::new(),
@@ -108,6 +109,10 @@ impl<R: Release> Link<R> {
 
     pub(crate) fn commits(&self) -> MutexGuard<'_, Commits> {
         self.commits.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn leaders(&self) -> MutexGuard<'_, Leaders<R>> {
+        self.leaders.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn recent(&self) -> MutexGuard<'_, Recent<R>> {
@@ -143,17 +148,26 @@ impl<R: Release> Link<R> {
         peer: MemberId,
         message: Message,
     ) -> Result<Received<R>, Box<Message>> {
-        let committed = message.commit;
+        let (committed, caller) = (message.commit, Caller { peer, number: message.to });
+        let is_heartbeat = message.message_type == MessageType::HEARTBEAT;
         let append = self.sender(peer, &message).and_then(|it| self.codec.read_append(it, message));
         let append = append.map_err(|error| Box::new(wire::failure(self.refuse(peer, &error))))?;
         // Record the commit index before raft takes the entries. Else the host would learn the addresses of an old
         // membership among them. `committed` ignores the claim of a deposed leader.
-        let claim = (rank::<R>(&append.vote), committed);
-        let mut latest = self.committed.lock().unwrap_or_else(PoisonError::into_inner);
-        if claim > *latest {
-            *latest = claim;
+        let mut leaders = self.leaders();
+        leaders.record(&append.vote, committed, caller, is_heartbeat);
+        if leaders.spares(&append.vote) {
+            return Err(Box::new(wire::failure("it stands for election, and gets no answers")));
         }
         Ok(append)
+    }
+
+    /// Whether a message comes from a later leader than any that this node knows. A removed node wins no election.
+    pub fn is_of_later_leader(&self, peer: MemberId, message: &Message) -> bool {
+        let read = |sender| self.codec.read_append(sender, message.clone());
+        matches!(message.message_type, MessageType::APP | MessageType::HEARTBEAT)
+            && (self.sender(peer, message).and_then(read))
+                .is_ok_and(|append| self.leaders().is_later(&append.vote))
     }
 
     pub fn read_vote_request(
@@ -204,6 +218,21 @@ impl<R: Release> Link<R> {
         });
     }
 
+    /// Runs `installation` as a task, and sends its answer. The transport reports no success before that.
+    pub fn install(
+        self: &Arc<Self>,
+        caller: Caller,
+        reader: &mut SnapshotReader,
+        installation: impl Future<Output = io::Result<Message>> + Send + 'static,
+    ) {
+        let link = self.clone();
+        reader.wait_for(
+            self.host
+                .runtime
+                .spawn(async move { installation.await.map(|answer| link.answer(caller, answer)) }),
+        );
+    }
+
     /// Returns a place for a request, or answers that there are too many.
     pub fn take_place(&self, place: Place, caller: Caller) -> Option<OwnedSemaphorePermit> {
         self.places.take(place).map_err(|text| self.answer(caller, wire::failure(text))).ok()
@@ -215,10 +244,24 @@ impl<R: Release> Link<R> {
         let _ = self.host.transport.send_in(inbox, host, &request);
     }
 
-    /// If the answer cannot be sent, the caller runs into its timeout.
     pub fn answer(&self, Caller { peer, number }: Caller, mut answer: Message) {
         answer.to = number;
-        let _ = self.host.transport.send_in(self.group, peer, &answer);
+        if self.host.transport.send_in(self.group, peer, &answer).is_err() {
+            self.lose_answer(peer);
+        }
+    }
+
+    /// Notes that an answer to `peer` is lost. A leader is told at once if a stream is open, or else with the next answer.
+    #[cold]
+    fn lose_answer(&self, peer: MemberId) {
+        if self.leaders().calls_of(peer).next().is_none() {
+            return;
+        }
+        let stats = self.host.transport.peer(peer);
+        match stats.is_some_and(|it| it.stream(StreamKind::Message).is_outgoing_open) {
+            true => self.report_lost_answers(peer),
+            false => self.has_lost_answers.store(true, Relaxed),
+        }
     }
 
     /// Answers `count` appends. Also at a conflict, raft has accepted the caller as its leader.
@@ -227,6 +270,20 @@ impl<R: Release> Link<R> {
             self.follow(caller.peer);
         }
         self.answer(caller, self.codec.append_answer(count, outcome));
+        if self.has_lost_answers.load(Relaxed) {
+            self.report_lost_answers(caller.peer);
+        }
+    }
+
+    /// Ends the leader's last calls. It cannot see that an answer is lost, and would wait for seconds.
+    #[cold]
+    fn report_lost_answers(&self, leader: MemberId) {
+        let calls = Vec::from_iter(self.leaders().calls_of(leader));
+        let send = |to| {
+            let notice = Message { to, ..wire::lost_answers() };
+            self.host.transport.send_in(self.group, leader, &notice)
+        };
+        self.has_lost_answers.store(calls.into_iter().try_for_each(send).is_err(), Relaxed);
     }
 
     /// Opens the streams with a leader that raft has accepted. Until then, each message is an HTTP request.
@@ -251,9 +308,7 @@ impl<R: Release> Link<R> {
     ///
     /// `vote` is that of this node's raft. Once raft has a later leader, the commit index of an earlier one does not count.
     pub fn committed(&self, vote: &R::Vote) -> u64 {
-        let (leader, count) = &*self.committed.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_deposed = R::split_vote(vote).1 && *leader < rank::<R>(vote);
-        if is_deposed { 0 } else { *count }
+        self.leaders().committed(vote)
     }
 
     /// Returns when and why this node last failed to reach another one, or to read its request. openraft only logs that.
@@ -262,8 +317,11 @@ impl<R: Release> Link<R> {
     }
 
     pub fn event(&self, event: &Event<'_>) {
-        if let Event::Lost { peer, .. } = event {
+        if let Event::Lost { peer, class, .. } = event {
             self.calls.fail(*peer);
+            if *class == MessageClass::AppendResponse {
+                self.lose_answer(*peer);
+            }
         }
     }
 }
@@ -272,11 +330,6 @@ impl<R: Release> fmt::Debug for Link<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Link").field("group", &self.group).finish_non_exhaustive()
     }
-}
-
-fn rank<R: Release>(vote: &R::Vote) -> Rank<R> {
-    let leader = R::split_vote(vote).0;
-    (leader.term, leader.node.map(Cow::into_owned))
 }
 
 /// A handler that takes answers, and refuses requests.

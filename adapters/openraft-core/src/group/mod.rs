@@ -2,6 +2,7 @@
 //!
 //! The group's server, its clients and its forwarder share one [`Link`](link::Link).
 
+mod leaders;
 pub(crate) mod link;
 pub(crate) mod places;
 pub(crate) mod replica;

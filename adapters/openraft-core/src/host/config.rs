@@ -16,17 +16,24 @@ pub struct HostConfig {
     address: Option<String>,
 }
 
+fn defaults(id: MemberId, cluster: ClusterId) -> TransportConfig {
+    let mut config = TransportConfig::new(id, cluster);
+    // The snapshots of several groups must not wait for each other's readers and installations.
+    (config.snapshot_limits.sending_max, config.snapshot_limits.receiving_max) = (8, 16);
+    config
+}
+
 impl HostConfig {
     /// Returns the default settings for the host of `node`. Hosts with another `cluster` are refused.
     pub fn new<I: Display + ?Sized>(node: &I, cluster: ClusterId) -> Self {
-        Self { transport: TransportConfig::new(member_of(node), cluster), address: None }
+        Self { transport: defaults(member_of(node), cluster), address: None }
     }
 
     /// Returns the default settings for a node that learns its id when it joins.
     ///
     /// Ask for the id with [`call`](Self::call), and set it with [`id`](Self::id) before the host starts.
     pub fn without_id(cluster: ClusterId) -> Self {
-        Self { transport: TransportConfig::new(MemberId(0), cluster), address: None }
+        Self { transport: defaults(MemberId(0), cluster), address: None }
     }
 
     /// Sets the id of the node.

@@ -6,7 +6,7 @@ use raftwire::raftpb::Message;
 use raftwire::transport::{PeerUrl, Transport, TransportError};
 use raftwire::{GroupId, MemberId};
 use std::any::Any;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// How many addresses of one node are tried while groups disagree on it.
@@ -60,6 +60,8 @@ struct Known {
     named: HashMap<GroupId, String>,
     /// The groups whose membership has the node, and whether this host belongs to them too.
     groups: HashMap<GroupId, bool>,
+    /// The groups that have named an address, and are about to report their membership.
+    unreported: HashSet<GroupId>,
     /// How many clients of openraft call the node. A leader replicates to a removed node until the removal is committed.
     clients: usize,
     /// Whether the application has named the node with `add_node`.
@@ -73,8 +75,9 @@ struct Known {
 }
 
 impl Known {
+    /// Clients do not count, because openraft 0.9 keeps those of a deposed leader. A client that is in use dials again.
     fn is_needed(&self) -> bool {
-        self.clients > 0 || self.groups.values().any(|is_shared| *is_shared)
+        self.groups.values().any(|is_shared| *is_shared)
     }
 
     fn leave_old_addresses(&mut self) {
@@ -138,6 +141,7 @@ impl Directory {
             id: Box::new(node.clone()),
             named: HashMap::new(),
             groups: HashMap::new(),
+            unreported: HashSet::new(),
             clients: 0,
             is_added: false,
             urls: Vec::new(),
@@ -173,6 +177,7 @@ impl Directory {
     pub(crate) fn learn<I: NodeId>(&self, group: GroupId, node: &I, address: &str, is_newer: bool) {
         // A call to the node reports the error.
         let _ = self.with(node, |member, known| {
+            known.unreported.insert(group);
             let is_news = known.named.get(&group).is_none_or(|old| is_newer && old != address);
             // A node without an address, such as `EmptyNode`, leaves it to the application.
             if is_news && !address.is_empty() {
@@ -230,6 +235,9 @@ impl Directory {
             let may_be_unknown = !known.is_remote || !known.is_needed();
             if may_be_unknown && !known.urls.is_empty() && !self.transport.is_banned(member) {
                 self.set_remote(member, known);
+                if !known.is_needed() && !known.is_added {
+                    self.tell_need(member, known);
+                }
             }
             match &known.fault {
                 Some(fault) => Err(fault.clone()),
@@ -278,9 +286,12 @@ impl Directory {
     /// Counts a new client of a node, or one that has ended.
     pub(crate) fn count_client(&self, member: MemberId, is_new: bool) {
         if let Some(known) = self.nodes().get_mut(&member) {
-            known.clients =
-                if is_new { known.clients + 1 } else { known.clients.saturating_sub(1) };
-            self.tell_need(member, known);
+            if is_new {
+                known.clients += 1;
+            } else {
+                known.clients = known.clients.saturating_sub(1);
+                self.tell_need(member, known);
+            }
         }
     }
 
@@ -301,10 +312,9 @@ impl Directory {
                 self.tell_need(member, known);
             }
             let is_kept = known.is_added || known.clients > 0 || !known.groups.is_empty();
-            // Another group may have named the node, and be about to report its membership.
-            let is_elsewhere = before.is_none() && known.named.keys().any(|other| *other != group);
+            known.unreported.remove(&group);
             // While the transport has the node, a new address must count as a move.
-            is_kept || is_elsewhere || self.transport.peer(member).is_some()
+            is_kept || !known.unreported.is_empty() || self.transport.peer(member).is_some()
         });
     }
 

@@ -102,6 +102,12 @@ pub fn not_valid(error: impl Display) -> String {
     format!("the request is not valid: {error}")
 }
 
+/// Returns the answer that tells a leader that earlier ones are lost. Older releases fail the call too, as they cannot decode it.
+pub(crate) fn lost_answers() -> Message {
+    let context = Some(bytes::Bytes::from_static(b"\xff"));
+    Message { message_type: ANSWER, reject: true, context, ..Message::default() }
+}
+
 /// Returns the text of a [`failure`], without control characters.
 pub(crate) fn read_failure(answer: &Message) -> Option<String> {
     answer.context.as_ref()?;

@@ -27,28 +27,6 @@ async fn the_restart_of_a_follower_causes_no_election() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_membership_lifts_a_ban() {
-    let links = distant(2 * MS);
-    let (nodes, learner) =
-        (cluster(&links, 2, Serde).await, start(&links, 3, Config::default()).await);
-    nodes[0].add_learner(3).await;
-    nodes[0].change(ChangeMembers::RemoveVoters([2].into())).await;
-    learner.applied(nodes[0].put("color", "blue").await).await;
-    nodes[1].stop().await;
-    for node in [&nodes[0], &learner] {
-        node.host.transport().remove_peer(member_of(&2));
-    }
-    let again = start(&links, 2, Config::default()).await;
-    let address = BasicNode::new(Links::address(2));
-    nodes[0].change(ChangeMembers::AddVoters([(2, address)].into())).await;
-    nodes[0].change(ChangeMembers::ReplaceAllVoters([2].into())).await;
-    sleep(1000 * MS).await;
-    nodes[0].stop().await;
-    again.raft.wait(WAIT).state(ServerState::Leader, "an election").await.unwrap();
-    learner.applied(again.put("color", "red").await).await;
-}
-
-#[tokio::test(start_paused = true)]
 async fn nodes_that_have_left_are_forgotten() {
     let links = distant(2 * MS);
     let nodes = cluster(&links, 2, Serde).await;

@@ -6,6 +6,7 @@ mod calls;
 pub(crate) mod cluster;
 mod comebacks;
 mod commands;
+mod departures;
 mod forwarding;
 mod moves;
 mod reads;

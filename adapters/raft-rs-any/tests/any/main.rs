@@ -6,6 +6,7 @@ mod cluster;
 mod codecs;
 mod network;
 mod old_network;
+mod removal;
 mod repeats;
 mod samples;
 mod with_prost;

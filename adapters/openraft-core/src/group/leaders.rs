@@ -1,0 +1,87 @@
+//! What a node remembers of the leaders that call it, and of its own elections.
+
+use super::link::Caller;
+use crate::wire::release::Release;
+use raftwire::MemberId;
+use std::borrow::Cow;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long a candidate that gets no answers spares its leader.
+const SPARING_MAX: Duration = Duration::from_secs(1);
+
+/// The term and the node of a vote. Raft accepts no leader whose rank is below that of its own vote.
+type Rank<R> = (Option<u64>, Option<<R as Release>::Id>);
+
+pub(crate) struct Leaders<R: Release> {
+    /// The latest leader, and how many entries it has called committed.
+    latest: (Rank<R>, u64),
+    /// The calls of the last append and of the last heartbeat.
+    callers: [Option<Caller>; 2],
+    /// The latest elections of this node in which a request has failed, and in which one was answered.
+    unanswered: Rank<R>,
+    answered: Rank<R>,
+    sparing_since: Option<Instant>,
+}
+
+impl<R: Release> Leaders<R> {
+    pub(super) fn new() -> Self {
+        let (latest, callers, unanswered, answered) = Default::default();
+        Self { latest, callers, unanswered, answered, sparing_since: None }
+    }
+
+    /// Records an append or a heartbeat.
+    pub(super) fn record(
+        &mut self,
+        vote: &R::Vote,
+        committed: u64,
+        by: Caller,
+        is_heartbeat: bool,
+    ) {
+        let claim = (rank::<R>(vote), committed);
+        if claim > self.latest {
+            self.latest = claim;
+        }
+        let [append, heartbeat] = &mut self.callers;
+        *(if is_heartbeat { heartbeat } else { append }) = Some(by);
+    }
+
+    /// Returns the latest commit index. `own` is the vote of this node's raft, which may know of a later leader.
+    pub(super) fn committed(&mut self, own: &R::Vote) -> u64 {
+        if R::split_vote(own).1 && self.is_later(own) {
+            self.latest = (rank::<R>(own), 0);
+        }
+        self.latest.1
+    }
+
+    pub(super) fn is_later(&self, vote: &R::Vote) -> bool {
+        rank::<R>(vote) > self.latest.0
+    }
+
+    /// Returns the numbers of the last calls, if `leader` has made them.
+    pub(super) fn calls_of(&self, leader: MemberId) -> impl Iterator<Item = MemberId> + use<R> {
+        self.callers.into_iter().flatten().filter(move |it| it.peer == leader).map(|it| it.number)
+    }
+
+    /// Records how a request for a vote has ended.
+    pub(crate) fn asked(&mut self, vote: &R::Vote, is_answered: bool) {
+        let last = if is_answered { &mut self.answered } else { &mut self.unanswered };
+        *last = rank::<R>(vote).max(last.clone());
+        self.sparing_since.take_if(|_| is_answered);
+    }
+
+    /// Whether to refuse a request, because raft's answer would depose its leader too early.
+    ///
+    /// After a cut, the leader's connection may recover before that of a candidate. Only an answer to the candidate's own request
+    /// tells it that its log is behind. Until then it stands again and again, and would depose each new leader.
+    pub(super) fn spares(&mut self, leader: &R::Vote) -> bool {
+        self.answered < self.unanswered
+            && rank::<R>(leader) < self.unanswered
+            && self.sparing_since.get_or_insert_with(Instant::now).elapsed() < SPARING_MAX
+    }
+}
+
+fn rank<R: Release>(vote: &R::Vote) -> Rank<R> {
+    let leader = R::split_vote(vote).0;
+    (leader.term, leader.node.map(Cow::into_owned))
+}
