@@ -57,11 +57,15 @@ impl Options {
 fn try_scene(scene: &Scene, name: &str, is_verbose: bool) -> Verdict {
     let (mut ours, mut theirs) = (vec![run(name, "raftwire", 0)], vec![run(name, "tonic", 0)]);
     let mut verdict = judge(scene, &ours, &theirs);
-    // A fault needs no confirmation.
-    if verdict.findings.len() > ours[0].faults().len() {
-        ours.extend((1..limits::RUNS).map(|luck| run(name, "raftwire", luck)));
-        theirs.extend((1..limits::RUNS).map(|luck| run(name, "tonic", luck)));
-        verdict = judge(scene, &ours, &theirs);
+    // A fault needs no confirmation. One more election is within the margin, but other luck may show more.
+    let mut is_suspect = ours[0].elections > theirs[0].elections;
+    for runs in limits::RUNS {
+        if std::mem::take(&mut is_suspect) || verdict.findings.len() > ours[0].faults().len() {
+            let lucks = ours.len() as u64..runs;
+            ours.extend(lucks.clone().map(|luck| run(name, "raftwire", luck)));
+            theirs.extend(lucks.map(|luck| run(name, "tonic", luck)));
+            verdict = judge(scene, &ours, &theirs);
+        }
     }
     let mut lines = Vec::from_iter(verdict.findings.iter().map(|it| format!("  {it}")));
     for (network, runs) in [("raftwire", &ours), ("tonic", &theirs)].iter().filter(|_| is_verbose) {

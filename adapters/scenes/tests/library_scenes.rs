@@ -44,3 +44,23 @@ fn a_slow_name_server_keeps_no_node_out() {
 fn raft_rs_gets_a_large_entry_over_a_slow_link_without_many_copies() {
     scenes(&["large-probe"]);
 }
+
+#[test]
+fn a_node_that_finds_itself_behind_the_name_of_a_peer_tries_the_next_address() {
+    scenes(&["210"]);
+}
+
+#[test]
+fn a_leader_learns_that_the_answer_to_a_large_append_is_lost() {
+    scenes(&["479"]);
+}
+
+#[test]
+fn a_deposed_leader_stops_dialing_a_node_that_has_left() {
+    scenes(&["1066"]);
+}
+
+#[test]
+fn a_probe_that_hangs_does_not_keep_a_restarted_follower_out() {
+    scenes(&["1186"]);
+}

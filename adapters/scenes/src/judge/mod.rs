@@ -5,7 +5,7 @@ mod outcome;
 
 pub(crate) use outcome::{Calm, Group, Outcome};
 
-use crate::scene::Scene;
+use crate::scene::{Scene, WRITE_INTERVAL_MS};
 use limits::Margin;
 
 #[derive(Debug, Default)]
@@ -28,15 +28,24 @@ pub(crate) fn judge(scene: &Scene, ours: &[Outcome], theirs: &[Outcome]) -> Verd
     }
     let (our_down, their_down) = (stays_down(ours), stays_down(theirs));
     let mut is_better = their_down.is_some();
-    if let Some(text) = our_down {
+    if let Some(text) = ours.iter().find_map(|it| it.down.as_ref()) {
         let who = if their_down.is_some() { "both down" } else { "down" };
         findings.push(format!("{who}: {text}"));
     }
     let for_each_group = |it: Margin| Margin { slack: it.slack * scene.groups, ..it };
     let (extra_ms, extra_bytes) = extra_work(scene, ours, theirs);
+    // During a switch, raftwire looks up the name of a new peer to learn that it is old. Only then does the old network look it up.
+    let lookup_ms = if scene.old_nodes.is_empty() { 0 } else { scene.lookup_ms() };
+    let (extra_ms, extra_writes) =
+        (extra_ms + lookup_ms, scene.groups * lookup_ms / WRITE_INTERVAL_MS);
     let figures: [(&str, Figure, Margin, u64); 5] = [
         ("elections", |it| it.elections, for_each_group(limits::ELECTIONS), 0),
-        ("failed writes", |it| it.failed_writes, for_each_group(limits::FAILED_WRITES), 0),
+        (
+            "failed writes",
+            |it| it.failed_writes,
+            for_each_group(limits::FAILED_WRITES),
+            extra_writes,
+        ),
         ("longest wait in ms", |it| it.longest_wait_ms, limits::TIME_MS, extra_ms),
         ("catching up in ms", |it| it.catch_up_ms, limits::TIME_MS, extra_ms),
         ("bytes", |it| it.sent_bytes, limits::BYTES, extra_bytes),

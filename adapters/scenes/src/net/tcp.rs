@@ -39,6 +39,8 @@ pub(super) struct End {
     /// A `Packet::Turn` is scheduled.
     is_waiting: bool,
     retry_micros: u64,
+    /// When the first segment was sent whose acknowledgement a cut holds back.
+    unacked_since: Option<u64>,
 }
 
 pub(super) enum Packet {
@@ -134,10 +136,12 @@ impl Net {
         if len == 0 && !sends_eof {
             return;
         }
-        let is_cut = self.is_cut(route.0, route.1);
+        let (is_cut, lacks_acks) = (self.is_cut(route.0, route.1), self.is_cut(route.1, route.0));
         let end = &mut self.ends[index];
         end.is_waiting = true;
-        if is_cut {
+        end.unacked_since = lacks_acks.then(|| end.unacked_since.unwrap_or(micros));
+        // Once an acknowledgement is overdue, TCP only repeats the first segment that lacks one.
+        if is_cut || end.unacked_since.is_some_and(|since| micros >= since + RETRY_MICROS_MIN) {
             end.retry_micros = (2 * end.retry_micros).clamp(RETRY_MICROS_MIN, RETRY_MICROS_MAX);
             let retry = micros + end.retry_micros;
             return self.schedule(retry, index, Packet::Turn);

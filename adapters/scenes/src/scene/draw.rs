@@ -38,6 +38,9 @@ pub(super) fn draw(seed: u64) -> Scene {
     let state_bytes = dice.pick(&[0, 0, 100_000, 1 << 20, 5 << 20]).min(bytes_max);
     scene.state_bytes = state_bytes / usize::try_from(scene.groups).unwrap_or(1);
     scene.install_ms = dice.pick(&[0, 0, 0, 0, 400, 7000]);
+    // openraft gives an append 50 ms on the old network. A larger one never reaches a node that has not switched.
+    let is_limited = scene.raft != Raft::RaftRs && !scene.old_nodes.is_empty();
+    let bytes_max = if is_limited { bytes_max / 400 } else { bytes_max };
     for _ in 0..dice.pick(&[1, 1, 2, 2, 3]) {
         let event = dice.event(bytes_max, !scene.old_nodes.is_empty());
         scene.events.push(event);

@@ -1,4 +1,4 @@
-//! Scenes in which raftwire 0.1.5 did worse than tonic. The tests run them.
+//! Scenes for faults of raftwire 0.1.5. The tests run them.
 
 use super::{Condition, Event, Raft, Scene, Who};
 use crate::net::Link;

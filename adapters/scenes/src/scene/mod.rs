@@ -5,6 +5,9 @@ mod fixed;
 
 use crate::net::Link;
 
+/// This often the next node gets one write for each group.
+pub(crate) const WRITE_INTERVAL_MS: u64 = 200;
+
 #[derive(Clone, Debug)]
 pub(crate) struct Scene {
     pub(crate) raft: Raft,
@@ -179,6 +182,14 @@ impl Scene {
             _ => None,
         });
         slow.unwrap_or(Link::LAN)
+    }
+
+    pub(crate) fn lookup_ms(&self) -> u64 {
+        let slow = self.conditions.iter().find_map(|condition| match condition {
+            Condition::SlowNames { lookup_ms } => Some(*lookup_ms),
+            _ => None,
+        });
+        slow.unwrap_or(0)
     }
 
     /// Returns how long the largest load of an event takes on the slowest link.

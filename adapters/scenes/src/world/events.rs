@@ -12,6 +12,9 @@ pub(super) const DECOY: Ip = 99;
 /// How long an operator waits before repeating a change of the members.
 const CHANGE_RETRY_MS: u64 = 1000;
 
+/// How long a removed voter goes on running. That is enough to stand for election.
+const REMOVED_RUNS_MS: u64 = 5000;
+
 impl World {
     pub(super) fn impose(&self, condition: Condition) {
         let last = self.scene.nodes;
@@ -188,7 +191,9 @@ impl World {
     fn remove(&mut self, id: u64) -> Result<(), Down> {
         self.serving.remove(&id);
         self.clients.leave(id, self.now_ms);
+        let votes = self.nodes[&id].replicas[0].state().lock().voters.contains(&id);
         self.change(Change::Remove(id))?;
+        self.pass(if votes { REMOVED_RUNS_MS } else { 0 });
         self.stop(id, false);
         self.catch_up()
     }
@@ -264,6 +269,8 @@ impl World {
 
     fn during(&mut self, ms: u64, set: impl Fn(&mut Net, bool)) {
         net::with(|net| set(net, true));
+        // TCP retries at fixed times. With one length, a fault would end just before a retry of the same network in each run.
+        let ms = ms * self.lengths.u64(70..=130) / 100;
         self.pass(ms);
         net::with(|net| set(net, false));
         trace!("the fault ends");

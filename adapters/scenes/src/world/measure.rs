@@ -8,11 +8,11 @@ use crate::service::SNAPSHOTS;
 use crate::trace::{PANICS, WARNINGS, trace};
 use rand::{SeedableRng, rngs::StdRng};
 
-/// Runs a scene. Call this once in a process. `luck` decides the election timeouts and the order of tasks.
+/// Runs a scene. Call this once in a process. `luck` decides the election timeouts, the lengths of faults and the order of tasks.
 pub(crate) fn run(scene: Scene, on_raftwire: bool, luck: u64) -> Outcome {
     mad_turmoil::rand::set_rng(StdRng::seed_from_u64(luck));
     fastrand::seed(luck);
-    let (mut world, mut outcome) = (World::new(scene, on_raftwire), Outcome::default());
+    let (mut world, mut outcome) = (World::new(scene, on_raftwire, luck), Outcome::default());
     outcome.down = world.warm_up().err().map(|text| format!("at the start, {text}"));
     let (begin_ms, first_write, terms) = (world.now_ms, world.clients.writes.len(), world.terms());
     let (sent_bytes, tasks) = (net::with(|net| net.sent_bytes), world.tasks_per_pair());
@@ -70,7 +70,8 @@ impl World {
         self.pass(100);
         for event in &scene.events {
             self.play(*event).map_err(|text| format!("{text}, in {event:?}"))?;
-            self.pass(1000 + fastrand::u64(..500));
+            // A node that has started may get entries before its own lookups have ended.
+            self.pass(1000 + scene.lookup_ms() + fastrand::u64(..500));
         }
         self.catch_up()
     }

@@ -8,7 +8,7 @@ mod process;
 pub(crate) use measure::run;
 
 use crate::net::{self, Ip};
-use crate::scene::{Scene, Who};
+use crate::scene::{Scene, WRITE_INTERVAL_MS, Who};
 use crate::service::{self, Disk, Setup, name_of};
 use crate::trace::{PLACE, trace};
 use clients::Clients;
@@ -23,8 +23,6 @@ use std::time::Duration;
 /// tokio does not tell when its next timer is due. A step in each millisecond would take most of the time of a run.
 const IDLE_STEP_MS: u64 = 5;
 
-/// This often the next node gets one write for each group.
-const WRITE_INTERVAL_MS: u64 = 200;
 const WRITE_BYTES: usize = 100;
 
 /// The default of the `Forwarder`.
@@ -41,6 +39,8 @@ struct World {
     on_raftwire: bool,
     tls: Option<Tls>,
     now_ms: u64,
+    /// Varies the lengths of faults. Both networks get the same ones.
+    lengths: fastrand::Rng,
     /// The process behind the name of each node that runs.
     nodes: BTreeMap<u64, Process>,
     /// An old process of a node that has moved.
@@ -59,11 +59,12 @@ struct World {
 }
 
 impl World {
-    fn new(scene: Scene, on_raftwire: bool) -> Self {
+    fn new(scene: Scene, on_raftwire: bool, luck: u64) -> Self {
         Self {
             on_raftwire,
             tls: scene.has_tls.then(|| service::tls().expect("a certificate")),
             now_ms: 0,
+            lengths: fastrand::Rng::with_seed(luck),
             nodes: BTreeMap::new(),
             ghost: None,
             ips: BTreeMap::new(),
