@@ -64,3 +64,8 @@ fn a_deposed_leader_stops_dialing_a_node_that_has_left() {
 fn a_probe_that_hangs_does_not_keep_a_restarted_follower_out() {
     scenes(&["1186"]);
 }
+
+#[test]
+fn a_node_that_has_moved_forwards_writes_before_its_name_follows() {
+    scenes(&["3108"]);
+}

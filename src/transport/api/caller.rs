@@ -221,7 +221,8 @@ impl LinkTask {
         let bytes_max =
             check_calls_response(&response, &text, &context.identity)?.min(config.call_bytes_max);
         let process = Process::of(&response.headers);
-        if process.is_some() {
+        // The address leads to an earlier process again. Otherwise this link would end at once, and so would each next one.
+        if peer.contact().is_superseded(process) {
             peer.contact().found(url, process);
         }
         link.open(bytes_max);

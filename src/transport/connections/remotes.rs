@@ -12,9 +12,11 @@ use super::context::TaskContext;
 use crate::MemberId;
 use crate::http::Headers;
 use crate::transport::PeerUrl;
+use crate::transport::peer::Peer;
 use crate::transport::peer::contact::{Claim, Membership};
 use crate::transport::protocol::identity::{PEER_URLS, Process, SERVER_FROM};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use tokio::time::Instant;
 
 /// How many addresses a request may announce. A member has one for each network, and each may cost a dial.
@@ -45,6 +47,12 @@ impl<M: 'static> TaskContext<M> {
         // The nodes on an old network hear that process. If it moved only them to a higher term, they would have no leader.
         !is_superseded
             || self.peers.receivers().iter().any(|it| it.contact().is_old() == Some(true))
+    }
+
+    /// Whether a node reads a stream from this address. It need not be a peer: a learner also probes its former leaders.
+    pub(crate) fn has_node_at(&self, address: IpAddr) -> bool {
+        let reads = |node: &Arc<Peer>| node.contact().has_reader(|reader| reader == address);
+        self.identity.dialect.is_some() && self.peers.receivers().iter().any(reads)
     }
 
     /// Decides whether the member `from` may open a stream.

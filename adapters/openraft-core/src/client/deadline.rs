@@ -65,6 +65,11 @@ impl Deadline {
         Self { heartbeat_interval: Some(interval), ..Self::new(target, interval) }
     }
 
+    /// Returns the interval of heartbeats, if this is the deadline of one and is longer than that.
+    pub(crate) fn exceeded_interval(&self) -> Option<Duration> {
+        self.heartbeat_interval.filter(|it| !it.is_zero() && *it < self.timeout)
+    }
+
     /// Records an answer. The next heartbeat gets at least twice the time that this one took.
     pub(crate) fn answered<R: Release>(&self, target: &Target<R>) {
         let Some(interval) = self.heartbeat_interval else { return };

@@ -1,6 +1,7 @@
 //! The appends of one call that wait for their answers.
 
 use super::deadline::Deadline;
+use super::reminder::Reminder;
 use super::target::{Fault, Target};
 use crate::host::calls::{self, Call, Kind, REQUESTS_MAX};
 use crate::wire::Codec;
@@ -30,6 +31,7 @@ pub struct Flight<R: Release> {
     window_bytes: usize,
     is_confirmed: bool,
     deadline: Deadline,
+    reminder: Option<Box<Reminder>>,
 }
 
 /// A request that was sent.
@@ -56,6 +58,7 @@ impl<R: Release> Flight<R> {
             window_bytes: WINDOW_BYTES_MIN,
             is_confirmed: false,
             deadline: Deadline::new(target, timeout),
+            reminder: None,
         }
     }
 
@@ -104,6 +107,9 @@ impl<R: Release> Flight<R> {
             self.window_bytes = 0;
             return if self.is_empty() { self.send(target, message_type, empty) } else { Ok(None) };
         }
+        if let Some(interval) = self.deadline.exceeded_interval() {
+            self.reminder = Some(Box::new(Reminder::new(message.clone(), interval)));
+        }
         match target.send(&self.call, message) {
             Err(Fault::Broken(_)) if !self.is_empty() => return Ok(None),
             sent => sent?,
@@ -126,6 +132,7 @@ impl<R: Release> Flight<R> {
         cx: &mut Context<'_>,
     ) -> Poll<Result<Answered<R>, Fault<R::Id>>> {
         let Poll::Ready(answer) = self.call.poll_answer(cx) else {
+            self.reminder.iter_mut().for_each(|it| it.poll(target, cx));
             let waited = ready!(self.deadline.poll(target, self.bytes, cx));
             return Poll::Ready(Err(target.timed_out(waited)));
         };

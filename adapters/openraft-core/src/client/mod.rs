@@ -5,6 +5,7 @@
 mod deadline;
 pub(crate) mod flight;
 pub(crate) mod pace;
+mod reminder;
 mod snapshots;
 pub(crate) mod straggler;
 pub(crate) mod switch;

@@ -1,12 +1,11 @@
 //! Nodes that restart, leave and return, with openraft's default settings.
 
-use super::cluster::{Node, WAIT};
+use super::cluster::Node;
 use super::simulated::{MS, cluster, distant, host, start};
-use crate::adapter::{GroupId, Serde, member_of};
+use crate::adapter::{GroupId, Serde};
 use crate::store::Store;
-use openraft::{BasicNode, ChangeMembers, Config, ServerState};
+use openraft::{ChangeMembers, Config};
 use raftwire::transport::QueueLimits;
-use raftwire_testkit::links::Links;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
@@ -48,4 +47,15 @@ async fn nodes_that_have_left_are_forgotten() {
     sleep(11_000 * MS).await;
     assert_eq!(nodes.iter().map(|it| it.host.transport().stats().len()).sum::<usize>(), 2);
     assert!(tasks() <= before + 5, "{} tasks, and {before} before", tasks());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_whose_answers_are_late_keeps_getting_heartbeats() {
+    let links = distant(2 * MS);
+    let nodes = cluster(&links, 3, Serde).await;
+    sleep(2000 * MS).await;
+    let term = nodes[0].term().await;
+    links.hold(3, 1);
+    sleep(3000 * MS).await;
+    assert_eq!(nodes[2].term().await, term);
 }

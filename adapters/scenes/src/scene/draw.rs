@@ -21,10 +21,13 @@ pub(super) fn draw(seed: u64) -> Scene {
         let lookup_ms = dice.pick(&[30, 300, 1200, 2500, 5000]);
         scene.conditions.push(Condition::SlowNames { lookup_ms });
     }
+    // openraft gives an append 50 ms on the old network. A longer one never reaches a node that has not switched.
+    let is_limited = scene.raft != Raft::RaftRs && !scene.old_nodes.is_empty();
     if dice.one_in(3) {
         // openraft needs a round trip to be shorter than its heartbeat interval of 50 ms.
         let latency_ms = dice.pick(&[0, 2, if scene.raft == Raft::RaftRs { 40 } else { 10 }]);
-        let link = Link { bytes_per_second: dice.pick(&[128 << 10, 1 << 20, 8 << 20]), latency_ms };
+        let rate = dice.pick(&[128 << 10, 1 << 20, 8 << 20]);
+        let link = Link { bytes_per_second: if is_limited { 8 << 20 } else { rate }, latency_ms };
         scene.conditions.push(Condition::SlowLink { link, is_everywhere: dice.one_in(3) });
     }
     if dice.one_in(10) {
@@ -35,12 +38,10 @@ pub(super) fn draw(seed: u64) -> Scene {
     }
     // Each load takes at most 8 s on the link, so that a run stays short.
     let bytes_max = usize::try_from(8 * scene.slowest_link().bytes_per_second).unwrap_or(0);
+    let bytes_max = if is_limited { bytes_max / 400 } else { bytes_max };
     let state_bytes = dice.pick(&[0, 0, 100_000, 1 << 20, 5 << 20]).min(bytes_max);
     scene.state_bytes = state_bytes / usize::try_from(scene.groups).unwrap_or(1);
     scene.install_ms = dice.pick(&[0, 0, 0, 0, 400, 7000]);
-    // openraft gives an append 50 ms on the old network. A larger one never reaches a node that has not switched.
-    let is_limited = scene.raft != Raft::RaftRs && !scene.old_nodes.is_empty();
-    let bytes_max = if is_limited { bytes_max / 400 } else { bytes_max };
     for _ in 0..dice.pick(&[1, 1, 2, 2, 3]) {
         let event = dice.event(bytes_max, !scene.old_nodes.is_empty());
         scene.events.push(event);

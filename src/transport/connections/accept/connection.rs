@@ -122,7 +122,7 @@ struct Connection<'a, M: TransportMessage> {
     from: Option<SocketAddr>,
     /// See [`Slot::is_peer`].
     is_peer: bool,
-    /// The client has the address of a peer, or has sent a request that only members can send.
+    /// The client has the address of a member, or has sent a request that only members can send.
     ///
     /// Other clients have [`head`](crate::transport::Timeouts::head) for all their requests together, with
     /// their bodies. If each request had its own deadline, they could hold all slots by sending requests
@@ -150,7 +150,7 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
             socket,
             from: slot.from,
             is_peer: slot.is_peer,
-            is_member: slot.is_peer,
+            is_member: slot.is_peer || slot.from.is_some_and(|it| context.has_node_at(it.ip())),
             claim: Claim::default(),
             opened: Instant::now(),
             slot: slot.number,

@@ -164,10 +164,9 @@ fn check_calls(
     };
     match membership(from, headers) {
         Membership::Removed => Err(HttpResponse::error(410, "removed member")),
-        Membership::ConnectedElsewhere => Err(connected_elsewhere()),
-        Membership::Peer | Membership::Moved | Membership::Unknown => {
-            Ok(Endpoint::Calls { from, bytes_max })
-        }
+        // A node that has moved must be able to forward writes while its old streams still look open.
+        Membership::ConnectedElsewhere if identity.dialect.is_none() => Err(connected_elsewhere()),
+        _ => Ok(Endpoint::Calls { from, bytes_max }),
     }
 }
 
