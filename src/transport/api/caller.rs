@@ -197,9 +197,13 @@ impl LinkTask {
             }
             why
         };
-        let interrupted = |peer: &Peer| match peer.is_cut() {
-            true => Some(ConnectionError::Cut),
-            false => peer.is_closed().then_some(ConnectionError::Stopped),
+        let occupant = peer.contact().process();
+        let interrupted = |peer: &Peer| match () {
+            () if peer.is_cut() => Some(ConnectionError::Cut),
+            () if peer.is_closed() => Some(ConnectionError::Stopped),
+            // The dial may hang at the address of that process. The calls that wait for it start a new one.
+            () => (link.is_dialing() && peer.contact().is_superseded(occupant))
+                .then_some(ConnectionError::Moved),
         };
         link.end(peer.unless(interrupted, carrying).await.unwrap_or_else(Into::into));
     }

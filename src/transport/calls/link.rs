@@ -120,9 +120,13 @@ impl Link {
         !state.is_retired && self.ended.get().is_none()
     }
 
+    pub(crate) fn is_dialing(&self) -> bool {
+        !self.dialing.is_closed()
+    }
+
     /// Whether the link is being dialed, or has an open call.
     pub(crate) fn is_busy(&self) -> bool {
-        !self.dialing.is_closed() || !self.state().calls.is_empty()
+        self.is_dialing() || !self.state().calls.is_empty()
     }
 
     /// Returns whether the link has retired and has no open call. It then ends, under the same lock that a new call needs.

@@ -19,6 +19,7 @@
 use super::context::TaskContext;
 #[cfg(feature = "compression")]
 use super::packed_request::pack_request;
+use crate::MemberId;
 use crate::transport::net::client::HttpClient;
 use crate::transport::net::first::{First, first};
 use crate::transport::net::progress::ProgressTimeout;
@@ -26,9 +27,7 @@ use crate::transport::net::receipts::{Flow, POSTED_BYTES_MIN, Watch};
 use crate::transport::peer::Peer;
 use crate::transport::peer::contact::{Reporter, Role};
 use crate::transport::protocol::identity::Process;
-use crate::transport::protocol::request::{
-    MESSAGE_LINE, check_post_response, message_head, probe_request,
-};
+use crate::transport::protocol::request::{MESSAGE_LINE, check_post_response, message_head};
 use crate::transport::send::batch::BatchFormat;
 use crate::transport::send::encoder::{Encoder, RequestEncoder};
 use crate::transport::send::lane::PipelineLane;
@@ -134,19 +133,30 @@ impl<M: TransportMessage> PipelineWriter<M> {
             sleep((outage / OUTAGE_PER_PROBE).min(wait_max / 2).max(wait_min / 2)).await;
             // If the control lane pauses too, it probes for all lanes.
             let probes = matches!(self.lane, PipelineLane::Control) || control.is_open();
-            if probes && self.answers_probe().await {
-                return self.peer.contact().responded(Instant::now());
+            if !probes {
+                continue;
+            }
+            match self.probe().await {
+                Some(member) if member == self.peer.id => {
+                    return self.peer.contact().responded(Instant::now());
+                }
+                // Another member is behind the name too. Each probe costs it a handshake.
+                Some(_) => sleep(wait_max / 4).await,
+                None => {}
             }
         }
     }
 
-    /// Returns whether the peer answers on a new connection.
-    async fn answers_probe(&self) -> bool {
-        let (context, peer, config) = (&*self.context, &*self.peer, &self.context.config);
-        let Some(url) = peer.contact().url() else { return false };
-        let Ok(mut client) = HttpClient::dial(context, peer, &url).await else { return false };
-        let head = client.get(&probe_request(&url), &config.head, config.timeouts.head).await;
-        head.is_ok_and(|head| head.status == 200)
+    /// Returns who answers on a new connection. A member that does not name itself counts as the peer.
+    async fn probe(&self) -> Option<MemberId> {
+        let (context, peer) = (&*self.context, &*self.peer);
+        let url = peer.contact().url()?;
+        let mut client = HttpClient::dial(context, peer, &url).await.ok()?;
+        let member = client.greet(context, &url, None).await.ok()?.member.unwrap_or(peer.id);
+        if member != peer.id {
+            client.shun_address(true);
+        }
+        Some(member)
     }
 
     /// Resolves if the peer has opened a stream, while requests to it hang. It then ends the lane of the appends, and the
@@ -171,7 +181,7 @@ impl<M: TransportMessage> PipelineWriter<M> {
                 let is_new = peer.contact().has_new_reader(kind);
                 let round_trip = round_trip.or(is_new.then_some(Duration::ZERO));
                 let within = round_trip.map_or(wait_max, |it| wait_min.saturating_add(it * 8));
-                let _ = timeout(within, Box::pin(self.answers_probe())).await;
+                let _ = timeout(within, Box::pin(self.probe())).await;
                 sleep(wait_min / 2).await;
             };
             if let Some(flushed) = peer.pipeline(self.lane).flush()
@@ -246,6 +256,8 @@ impl<M: TransportMessage> Attached<M> {
                     self.was_answered = true;
                     continue;
                 }
+                // The peer is not there, so the lane pauses as if nobody had answered.
+                Ok(Some(other @ ConnectionError::MemberMismatch)) => (other, false),
                 Ok(Some(refusal)) => (refusal, true),
                 Err(error) => (error, false),
             };
@@ -359,6 +371,9 @@ impl<M: TransportMessage> Attached<M> {
         if response.status != 204 {
             let (text, is_complete) = client.text(&response, config.timeouts.head).await;
             let refusal = check_post_response(&response, &text, &self.context.identity).err();
+            if matches!(refusal, Some(ConnectionError::MemberMismatch)) {
+                client.shun_address(true);
+            }
             // A process that was replaced gets 409 for each message. Each would cost its peer a handshake.
             let is_idle = is_complete && batch.buffer().is_empty() && client.received.is_empty();
             if response.status == 409 && response.keeps_alive() && is_idle {

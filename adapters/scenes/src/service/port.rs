@@ -69,9 +69,11 @@ impl Dial for Dialer {
 
     fn dial_at(&self, url: &PeerUrl, address: SocketAddr) -> DialFuture {
         let (own, name) = (self.clone(), url.host().to_owned());
-        Box::pin(
-            async move { own.encrypt(net::connect(own.pid, own.ip, address).await?, &name).await },
-        )
+        // The transport cannot tell the dial from the handshake, and would wait for both together.
+        Box::pin(async move {
+            let socket = timeout(CONNECT_TIME, net::connect(own.pid, own.ip, address)).await??;
+            own.encrypt(socket, &name).await
+        })
     }
 }
 

@@ -115,7 +115,7 @@ impl World {
 
     fn restart(&mut self, id: u64, down_ms: u64, loses_power: bool) {
         let disks = self.stop(id, loses_power);
-        self.pass(down_ms);
+        self.pass_about(down_ms);
         self.start(id, &disks);
     }
 
@@ -267,11 +267,15 @@ impl World {
         all.filter(|it| way == Way::Both || way == it.0).map(|it| it.1).collect()
     }
 
-    fn during(&mut self, ms: u64, set: impl Fn(&mut Net, bool)) {
-        net::with(|net| set(net, true));
-        // TCP retries at fixed times. With one length, a fault would end just before a retry of the same network in each run.
+    /// TCP retries at fixed times. With one length, a fault would end just before a retry of the same network in each run.
+    fn pass_about(&mut self, ms: u64) {
         let ms = ms * self.lengths.u64(70..=130) / 100;
         self.pass(ms);
+    }
+
+    fn during(&mut self, ms: u64, set: impl Fn(&mut Net, bool)) {
+        net::with(|net| set(net, true));
+        self.pass_about(ms);
         net::with(|net| set(net, false));
         trace!("the fault ends");
     }
