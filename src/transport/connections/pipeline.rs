@@ -179,7 +179,7 @@ impl<M: TransportMessage> PipelineWriter<M> {
                 let round_trip = peer.probes.stats().round_trip;
                 // After a restart or a move, a hanging request is likelier than a slow link that no probe has measured yet.
                 let is_new = peer.contact().has_new_reader(kind);
-                let round_trip = round_trip.or(is_new.then_some(Duration::ZERO));
+                let round_trip = round_trip.or_else(|| is_new.then_some(Duration::ZERO));
                 let within = round_trip.map_or(wait_max, |it| wait_min.saturating_add(it * 8));
                 let _ = timeout(within, Box::pin(self.probe())).await;
                 sleep(wait_min / 2).await;

@@ -157,8 +157,10 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
         cx: &mut Context<'_>,
     ) -> Poll<ConnectionError> {
         // A panic in the handler ends this stream only.
-        catch_unwind(AssertUnwindSafe(|| self.poll_once(socket, cx)))
-            .unwrap_or_else(|_| Poll::Ready(ConnectionError::Panicked))
+        let Ok(polled) = catch_unwind(AssertUnwindSafe(|| self.poll_once(socket, cx))) else {
+            return Poll::Ready(ConnectionError::Panicked);
+        };
+        polled
     }
 
     /// Whether the peer has no reason to send.
