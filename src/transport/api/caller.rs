@@ -201,7 +201,7 @@ impl LinkTask {
         let interrupted = |peer: &Peer| match () {
             () if peer.is_cut() => Some(ConnectionError::Cut),
             () if peer.is_closed() => Some(ConnectionError::Stopped),
-            // The dial may hang at the address of that process. The calls that wait for it start a new one.
+            // The dial may hang at the address of a replaced process. End it, so that the waiting calls dial again.
             () => (link.is_dialing() && peer.contact().is_superseded(occupant))
                 .then_some(ConnectionError::Moved),
         };
@@ -225,7 +225,8 @@ impl LinkTask {
         let bytes_max =
             check_calls_response(&response, &text, &context.identity)?.min(config.call_bytes_max);
         let process = Process::of(&response.headers);
-        // The address leads to an earlier process again. Otherwise this link would end at once, and so would each next one.
+        // A replaced process answers at the address again, so record it as the peer.
+        // Otherwise every new link would end at once, and the caller would dial in a tight loop.
         if peer.contact().is_superseded(process) {
             peer.contact().found(url, process);
         }
@@ -252,9 +253,7 @@ impl LinkTask {
             let result = read.and_then(|()| duplex.write(cx, |out| link.encode(out, waker)));
             result.err().map_or(Poll::Pending, Poll::Ready)
         });
-        let moved =
-            |peer: &Peer| peer.contact().is_superseded(process).then_some(ConnectionError::Moved);
-        let (Ok(error) | Err(error)) = peer.unless(moved, error).await;
+        let (Ok(error) | Err(error)) = peer.until_superseded(process, error).await;
         Ok(error)
     }
 }

@@ -3,6 +3,7 @@
 use super::Peer;
 use super::contact::{Contact, Effects};
 use crate::transport::net::first::{First, first};
+use crate::transport::protocol::identity::Process;
 use crate::transport::{ConnectionError, PeerUrl};
 use std::ops::{Deref, DerefMut};
 use std::sync::{MutexGuard, PoisonError};
@@ -100,6 +101,18 @@ impl Peer {
         work: impl Future<Output = T>,
     ) -> impl Future<Output = Result<T, ConnectionError>> {
         self.unless(|peer| (!peer.contact().has_url(url)).then_some(ConnectionError::Moved), work)
+    }
+
+    /// Runs `work` on a connection to `process`. Stops early if another process takes its address.
+    pub(crate) fn until_superseded<T>(
+        &self,
+        process: Option<Process>,
+        work: impl Future<Output = T>,
+    ) -> impl Future<Output = Result<T, ConnectionError>> {
+        let moved = move |peer: &Self| {
+            peer.contact().is_superseded(process).then_some(ConnectionError::Moved)
+        };
+        self.unless(moved, work)
     }
 
     /// Runs `work` on a connection to `url`. Stops early only if the peer [moves](Contact::move_to) away from there.

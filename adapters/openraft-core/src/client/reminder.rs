@@ -6,7 +6,7 @@
 use super::target::Target;
 use crate::wire::release::Release;
 use raftwire::raftpb::Message;
-use raftwire::transport::{Alarm, StreamKind};
+use raftwire::transport::Alarm;
 use std::task::Context;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -28,8 +28,7 @@ impl Reminder {
         while self.alarm.poll(self.due, cx).is_ready() {
             self.due = Instant::now() + self.interval;
             // Without a stream each message takes a round trip, so the repeats would pile up.
-            let peer = target.link.host.transport.peer(target.member);
-            if peer.is_some_and(|it| it.stream(StreamKind::Message).is_outgoing_open) {
+            if target.link.has_stream_to(target.member) {
                 target.link.tell(target.route(), self.heartbeat.clone());
             }
         }

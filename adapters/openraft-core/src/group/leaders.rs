@@ -7,19 +7,20 @@ use std::borrow::Cow;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a candidate that gets no answers spares its leader.
+/// The longest time for which a candidate refuses appends while its vote requests get no answer.
 const SPARING_MAX: Duration = Duration::from_secs(1);
 
 /// The term and the node of a vote. Raft accepts no leader whose rank is below that of its own vote.
 type Rank<R> = (Option<u64>, Option<<R as Release>::Id>);
 
 pub(crate) struct Leaders<R: Release> {
-    /// The latest leader, and how many entries it has called committed.
+    /// The rank of the latest known leader, and the number of committed entries that this leader has reported.
     latest: (Rank<R>, u64),
     /// The calls of the last append and of the last heartbeat.
     callers: [Option<Caller>; 2],
-    /// The latest elections of this node in which a request has failed, and in which one was answered.
+    /// The latest election of this node in which a vote request has failed.
     unanswered: Rank<R>,
+    /// The latest election of this node in which a vote request got an answer.
     answered: Rank<R>,
     sparing_since: Option<Instant>,
 }
@@ -67,13 +68,15 @@ impl<R: Release> Leaders<R> {
     pub(crate) fn asked(&mut self, vote: &R::Vote, is_answered: bool) {
         let last = if is_answered { &mut self.answered } else { &mut self.unanswered };
         *last = rank::<R>(vote).max(last.clone());
-        self.sparing_since.take_if(|_| is_answered);
+        if is_answered {
+            self.sparing_since = None;
+        }
     }
 
     /// Whether to refuse a request, because raft's answer would depose its leader too early.
     ///
-    /// After a cut, the leader's connection may recover before that of a candidate. Only an answer to the candidate's own request
-    /// tells it that its log is behind. Until then it stands again and again, and would depose each new leader.
+    /// After a network fault, the leader's connection may recover before the candidate's connection. The candidate learns that
+    /// its log is behind only from the answer to a vote request. Until then it keeps raising its term, and deposes each new leader.
     pub(super) fn spares(&mut self, leader: &R::Vote) -> bool {
         self.answered < self.unanswered
             && rank::<R>(leader) < self.unanswered

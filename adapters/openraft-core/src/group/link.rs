@@ -53,7 +53,7 @@ pub struct Link<R: Release> {
     pub(crate) may_defer: AtomicBool,
     commits: Mutex<Commits>,
     leaders: Mutex<Leaders<R>>,
-    /// Whether an answer was lost since the leader was last told so.
+    /// True if an answer to the leader was lost, and this node has not reported the loss yet.
     has_lost_answers: AtomicBool,
     /// The log id of the last membership. `None` before the first one.
     pub(super) membership: Mutex<Option<Option<R::LogId>>>,
@@ -162,7 +162,9 @@ impl<R: Release> Link<R> {
         Ok(append)
     }
 
-    /// Whether a message comes from a later leader than any that this node knows. A removed node wins no election.
+    /// Whether the sender of a message leads a later term than any leader that this node knows.
+    ///
+    /// A removed node cannot win an election. So a banned sender that leads such a term has been added again.
     pub fn is_of_later_leader(&self, peer: MemberId, message: &Message) -> bool {
         let read = |sender| self.codec.read_append(sender, message.clone());
         matches!(message.message_type, MessageType::APP | MessageType::HEARTBEAT)
@@ -238,6 +240,12 @@ impl<R: Release> Link<R> {
         self.places.take(place).map_err(|text| self.answer(caller, wire::failure(text))).ok()
     }
 
+    /// Whether heartbeats and answers to `peer` take a stream. Otherwise each one is an HTTP request.
+    pub(crate) fn has_stream_to(&self, peer: MemberId) -> bool {
+        let stats = self.host.transport.peer(peer);
+        stats.is_some_and(|it| it.stream(StreamKind::Message).is_outgoing_open)
+    }
+
     /// Sends a request whose answer nobody needs.
     pub fn tell(&self, Route { host, inbox }: Route, mut request: Message) {
         self.label(&mut request, self.calls.open(host, Kind::Request).number);
@@ -251,14 +259,13 @@ impl<R: Release> Link<R> {
         }
     }
 
-    /// Notes that an answer to `peer` is lost. A leader is told at once if a stream is open, or else with the next answer.
+    /// Handles a lost answer. If `peer` is the leader, reports the loss now, or with the next answer if no stream is open.
     #[cold]
     fn lose_answer(&self, peer: MemberId) {
         if self.leaders().calls_of(peer).next().is_none() {
             return;
         }
-        let stats = self.host.transport.peer(peer);
-        match stats.is_some_and(|it| it.stream(StreamKind::Message).is_outgoing_open) {
+        match self.has_stream_to(peer) {
             true => self.report_lost_answers(peer),
             false => self.has_lost_answers.store(true, Relaxed),
         }
@@ -275,7 +282,7 @@ impl<R: Release> Link<R> {
         }
     }
 
-    /// Ends the leader's last calls. It cannot see that an answer is lost, and would wait for seconds.
+    /// Makes the latest append and heartbeat of the leader fail. Otherwise the leader would wait seconds for the lost answers.
     #[cold]
     fn report_lost_answers(&self, leader: MemberId) {
         let calls = Vec::from_iter(self.leaders().calls_of(leader));

@@ -198,11 +198,9 @@ async fn send<M: TransportMessage>(
         }
         peer.until_moved(&url, whole::send(target, &url, envelope, body)).await?
     };
-    // Raft would take a snapshot that an earlier process has received for one that its successor has.
+    // Fail if the process is replaced. Otherwise raft would assume that the new process has the snapshot.
     let process = peer.contact().process();
-    let moved =
-        |peer: &Peer| peer.contact().is_superseded(process).then_some(ConnectionError::Moved);
-    peer.unless(moved, result).await?.inspect_err(|_| peer.contact().skip(&url))
+    peer.until_superseded(process, result).await?.inspect_err(|_| peer.contact().skip(&url))
 }
 
 /// Runs `work`. Stops early if the snapshot is canceled, the peer is removed, the transport stops, or `cut_peer` is called.
