@@ -13,8 +13,9 @@ macro_rules! define_host {
         /// Its nodes have its id in all groups, except for a [replica](crate::Network::with_replica).
         ///
         /// A host dials the nodes that its groups send to or follow, and forgets those that no group names.
-        /// [`remove_peer`](Transport::remove_peer) of its [`transport`](Self::transport) bans a node in all groups, until
-        /// [`add_node`](Self::add_node) or a new membership names it, it becomes the leader, or the host restarts.
+        /// [`remove_peer`](Transport::remove_peer) of its [`transport`](Self::transport) bans a node in all groups.
+        /// The ban ends if [`add_node`](Self::add_node) or a new membership names the node, if the node wins an election,
+        /// or if this host restarts.
         ///
         /// All clones are the same host.
         #[derive(Clone, Debug)]

@@ -149,7 +149,9 @@ impl<M: RaftMessage> Transport<M> {
         &self.config
     }
 
-    /// Returns whether a peer is still reading appends: a posted one, or the first `written_bytes` of the stream.
+    /// Returns whether a peer is still reading appends that this member has sent.
+    ///
+    /// This covers appends in HTTP requests, and the first `written_bytes` of the stream.
     #[doc(hidden)]
     #[must_use]
     pub fn is_reading_appends(&self, peer: MemberId, written_bytes: u64) -> bool {

@@ -140,14 +140,14 @@ impl<M: TransportMessage> PipelineWriter<M> {
                 Some(member) if member == self.peer.id => {
                     return self.peer.contact().responded(Instant::now());
                 }
-                // Another member is behind the name too. Each probe costs it a handshake.
+                // The host name also points to another member. Probe less often, because each probe costs that member a handshake.
                 Some(_) => sleep(wait_max / 4).await,
                 None => {}
             }
         }
     }
 
-    /// Returns who answers on a new connection. A member that does not name itself counts as the peer.
+    /// Returns the id of the member that answers on a new connection. If the answer has no id, returns the peer's id.
     async fn probe(&self) -> Option<MemberId> {
         let (context, peer) = (&*self.context, &*self.peer);
         let url = peer.contact().url()?;
@@ -177,7 +177,8 @@ impl<M: TransportMessage> PipelineWriter<M> {
                 sleep(wait_min / 2).await;
                 // A request on a new connection takes longer than one that has begun earlier, unless that one hangs.
                 let round_trip = peer.probes.stats().round_trip;
-                // After a restart or a move, a hanging request is likelier than a slow link that no probe has measured yet.
+                // If the round trip is unknown and the peer is a new process, wait only briefly.
+                // The request probably hangs at the old process.
                 let is_new = peer.contact().has_new_reader(kind);
                 let round_trip = round_trip.or_else(|| is_new.then_some(Duration::ZERO));
                 let within = round_trip.map_or(wait_max, |it| wait_min.saturating_add(it * 8));
@@ -374,7 +375,7 @@ impl<M: TransportMessage> Attached<M> {
             if matches!(refusal, Some(ConnectionError::MemberMismatch)) {
                 client.shun_address(true);
             }
-            // A process that was replaced gets 409 for each message. Each would cost its peer a handshake.
+            // A replaced process gets 409 for each message. Keep the connection, to avoid a handshake for each message.
             let is_idle = is_complete && batch.buffer().is_empty() && client.received.is_empty();
             if response.status == 409 && response.keeps_alive() && is_idle {
                 self.client = Some((client, Instant::now()));

@@ -46,7 +46,8 @@ impl<M: TransportMessage> Prober<M> {
         loop {
             let peer = self.peer.clone();
             let doubted = peer.until(|peer| peer.contact().take_doubt().then_some(()));
-            // A doubt also ends a probe that has begun. It may hang at a dead process, while the successor is refused.
+            // Do not let a running probe delay the check. The probe may hang at a dead process,
+            // and the new process is refused until the check has run.
             match first(doubted, self.probe_at(next)).await {
                 First::Left(()) => self.check_occupant().await,
                 First::Right(()) => next = Instant::now() + period,

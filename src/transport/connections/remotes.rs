@@ -44,7 +44,8 @@ impl<M: 'static> TaskContext<M> {
         let process = Process::of(headers);
         peer.contact().asked(process, Instant::now());
         let is_superseded = peer.contact().is_superseded(process);
-        // The nodes on an old network hear that process. If it moved only them to a higher term, they would have no leader.
+        // During a switch, accept the replaced process too. Nodes on the old network get its vote requests anyway.
+        // If only those nodes raised their term, they would ignore the leader.
         !is_superseded
             || self.peers.receivers().iter().any(|it| it.contact().is_old() == Some(true))
     }

@@ -19,7 +19,9 @@ use tokio::time::Instant;
 /// A receipt is sent only if this many bytes arrive in a heartbeat period. So a nearly idle connection can still time out.
 const PROGRESS_BYTES_MIN: u64 = 1 << 10;
 
-/// A receipt does not name its lane. So only posted messages of this size get receipts, and extend their timeout by them.
+/// The smallest posted message that gets receipts.
+///
+/// All lanes share their receipts. Without this limit, small messages on one lane would extend the timeout of a stuck lane.
 pub(crate) const POSTED_BYTES_MIN: u64 = 16 << 10;
 
 /// The connections whose progress a receipt reports, in the order of their bits.

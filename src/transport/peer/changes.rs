@@ -34,7 +34,7 @@ impl Changes {
             }
             let mut registered = None::<Waker>;
             poll_fn(|cx| {
-                // If no other call has begun, none can have notified this waiter.
+                // If `announce` has not run since this waiter was created, tokio still holds the registered waker.
                 let is_unchanged = self.begun.load(SeqCst) == ended;
                 if is_unchanged && registered.as_ref().is_some_and(|it| it.will_wake(cx.waker())) {
                     return Poll::Pending;

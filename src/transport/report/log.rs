@@ -74,7 +74,9 @@ impl EventLog {
         }
     }
 
-    /// Whether the same warning was due a moment ago. A replaced process, or one with a wrong secret, may dial for hours.
+    /// Whether the same refusal has happened within the last `PERIOD`.
+    ///
+    /// A replaced process, or a process with a wrong secret, may keep dialing for hours.
     fn repeats_refusal(&self, event: &Event<'_>) -> bool {
         let refusal = match *event {
             Event::Refused { from, status: Some(401 | 409), reason } => {

@@ -65,7 +65,7 @@ impl Deadline {
         Self { heartbeat_interval: Some(interval), ..Self::new(target, interval) }
     }
 
-    /// Returns the interval of heartbeats, if this is the deadline of one and is longer than that.
+    /// Returns the heartbeat interval if this deadline belongs to a heartbeat and is longer than the interval.
     pub(crate) fn exceeded_interval(&self) -> Option<Duration> {
         self.heartbeat_interval.filter(|it| !it.is_zero() && *it < self.timeout)
     }

@@ -75,7 +75,9 @@ struct Known {
 }
 
 impl Known {
-    /// Clients do not count, because openraft 0.9 keeps those of a deposed leader. A client that is in use dials again.
+    /// Whether this host and the node are members of the same group.
+    ///
+    /// An open client of openraft is not enough, because 0.9 keeps its clients after it loses the leadership.
     fn is_needed(&self) -> bool {
         self.groups.values().any(|is_shared| *is_shared)
     }

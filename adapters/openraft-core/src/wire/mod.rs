@@ -102,7 +102,9 @@ pub fn not_valid(error: impl Display) -> String {
     format!("the request is not valid: {error}")
 }
 
-/// Returns the answer that tells a leader that earlier ones are lost. Older releases fail the call too, as they cannot decode it.
+/// Returns the message that tells a leader that answers were lost.
+///
+/// A leader of an older release cannot decode this message, so its call fails too.
 pub(crate) fn lost_answers() -> Message {
     let context = Some(bytes::Bytes::from_static(b"\xff"));
     Message { message_type: ANSWER, reject: true, context, ..Message::default() }

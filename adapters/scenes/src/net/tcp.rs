@@ -39,7 +39,7 @@ pub(super) struct End {
     /// A `Packet::Turn` is scheduled.
     is_waiting: bool,
     retry_micros: u64,
-    /// When the first segment was sent whose acknowledgement a cut holds back.
+    /// When this end sent its oldest unacknowledged segment. Set only while the return path is cut.
     unacked_since: Option<u64>,
 }
 
@@ -140,7 +140,7 @@ impl Net {
         let end = &mut self.ends[index];
         end.is_waiting = true;
         end.unacked_since = lacks_acks.then(|| end.unacked_since.unwrap_or(micros));
-        // Once an acknowledgement is overdue, TCP only repeats the first segment that lacks one.
+        // After the retransmission timeout, TCP sends no new data until an acknowledgement arrives.
         if is_cut || end.unacked_since.is_some_and(|since| micros >= since + RETRY_MICROS_MIN) {
             end.retry_micros = (2 * end.retry_micros).clamp(RETRY_MICROS_MIN, RETRY_MICROS_MAX);
             let retry = micros + end.retry_micros;

@@ -69,7 +69,7 @@ impl Dial for Dialer {
 
     fn dial_at(&self, url: &PeerUrl, address: SocketAddr) -> DialFuture {
         let (own, name) = (self.clone(), url.host().to_owned());
-        // The transport cannot tell the dial from the handshake, and would wait for both together.
+        // Limit the connect time here, as `TcpDial` does. The transport has only one timeout for connect and handshake together.
         Box::pin(async move {
             let socket = timeout(CONNECT_TIME, net::connect(own.pid, own.ip, address)).await??;
             own.encrypt(socket, &name).await

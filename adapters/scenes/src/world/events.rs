@@ -267,7 +267,7 @@ impl World {
         all.filter(|it| way == Way::Both || way == it.0).map(|it| it.1).collect()
     }
 
-    /// TCP retries at fixed times. With one length, a fault would end just before a retry of the same network in each run.
+    /// Lets about `ms` pass. TCP retries at fixed times, so a fault of fixed length would favour the same network in every run.
     fn pass_about(&mut self, ms: u64) {
         let ms = ms * self.lengths.u64(70..=130) / 100;
         self.pass(ms);

@@ -190,7 +190,7 @@ impl<'a, M: 'static> Opener<'a, M> {
         if is_other_member || checked.is_err() && !context.identity.is_cluster_of(&head.headers) {
             client.failed();
         } else if head.status == 404 {
-            // A member that does not know the sender says so before it checks whom the request is for.
+            // This may be the wrong member. A member answers 404 to an unknown sender before it checks the receiver's id.
             client.shun_address(false);
         }
         checked?;

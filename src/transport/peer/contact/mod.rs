@@ -58,7 +58,7 @@ use verdict::Verdict;
 /// For how long a new peer may be starting. Members seldom start at the same moment.
 const START_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// A peer that is silent for longer is not just restarting.
+/// The longest silence of a peer that still counts as a restart.
 const RESTART_TIME_MAX: Duration = Duration::from_secs(100);
 
 /// The answer to a member that asks for a stream.
@@ -429,7 +429,7 @@ impl Contact {
         readers.any(|(reader, open)| open > 0 && reader.from.is_some_and(&matches))
     }
 
-    /// Whether another process reads this outgoing stream than the one that has last answered a dial.
+    /// Whether the process that reads this outgoing stream differs from the process that answered the last dial.
     pub(crate) fn has_new_reader(&self, kind: StreamKind) -> bool {
         let reader = self.readers[kind as usize].process;
         reader.zip(self.process()).is_some_and(|(reader, occupant)| reader != occupant)

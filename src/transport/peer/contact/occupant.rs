@@ -59,7 +59,7 @@ impl Occupant {
         self.superseded.contains(&process)
     }
 
-    /// Like [`doubt`](Self::doubt), but at a limited rate. A host name seldom points to an earlier process again.
+    /// Asks for a check of which process answers, at most once in each `RECHECK_PERIOD`.
     pub(super) fn doubt_rarely(&mut self, now: Instant) -> bool {
         let is_due = self.last_rare_doubt.is_none_or(|last| now - last >= RECHECK_PERIOD);
         if is_due {
