@@ -54,6 +54,7 @@ mod message;
 mod network;
 mod old_network;
 mod order;
+mod proposals;
 mod replicas;
 
 pub use calls::{Reply, answer_calls};

@@ -1,6 +1,7 @@
 //! The message type of the transport, which is the same for all builds of raft-rs.
 
 use bytes::Bytes;
+use raftwire::MemberId;
 use raftwire::buf::{Charge, VecPool};
 use raftwire::raftpb::{
     EntryExtras, EntryRef, EntryType, Extras, Head, MessageType, Parts, RaftMessage, Snapshot,
@@ -54,6 +55,11 @@ impl WireMessage {
     #[doc(hidden)]
     pub fn split(&mut self) -> (Fields, impl Iterator<Item = WireEntry>) {
         (take(&mut self.fields), self.entries.drain(..))
+    }
+
+    pub(crate) fn with_receiver(mut self, to: MemberId) -> Self {
+        self.fields.head.to = to;
+        self
     }
 
     /// Returns about how much memory the message takes.

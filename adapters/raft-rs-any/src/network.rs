@@ -3,14 +3,16 @@
 use crate::inbox::Inbox;
 use crate::old_network::OldNetwork;
 use crate::order::send_by_peer;
+use crate::proposals::Proposals;
 use crate::replicas::Replicas;
-use crate::{Drives, Input, RaftCrate, WireMessage};
-use raftwire::raftpb::{MessageType, RaftMessage};
+use crate::{Drives, Input, RaftCrate, Received, WireMessage};
+use raftwire::raftpb::{Head, MessageType, RaftMessage};
 use raftwire::transport::{
     Burst, MessageHandler, SendError, SentSnapshot, SnapshotBody, Transport, TransportConfig,
     TransportError,
 };
 use raftwire::{GroupId, MemberId};
+use std::marker::PhantomData;
 use std::mem::take;
 use std::sync::Arc;
 use std::{fmt, io};
@@ -26,6 +28,7 @@ pub struct Network<R: RaftCrate> {
     pub(crate) runtime: Handle,
     pub(crate) inbox: Arc<Inbox<R>>,
     old: Option<Arc<OldNetwork<R>>>,
+    proposals: Arc<Proposals>,
 }
 
 impl<R: RaftCrate> Network<R> {
@@ -62,7 +65,8 @@ impl<R: RaftCrate> Network<R> {
     ) -> Self {
         let (replicas, has_groups) = (Replicas::default(), transport.config().has_groups);
         let inbox = Arc::new(Inbox { deliver: Box::new(deliver), replicas, has_groups });
-        Self { transport: transport.clone(), group, runtime: runtime.clone(), inbox, old: None }
+        let (transport, runtime) = (transport.clone(), runtime.clone());
+        Self { transport, group, runtime, inbox, old: None, proposals: Arc::default() }
     }
 
     /// Passes the messages for peers without raftwire to `send`. Call it before you add peers or clone the network.
@@ -146,6 +150,9 @@ impl<R: RaftCrate> Network<R> {
     /// Entries that are already on their way to a follower are not sent again. If raft-rs sends more appends than the queue
     /// holds, raftwire drops the rest, and makes raft-rs send them again when the queue has drained.
     /// So `max_size_per_msg` and `max_inflight_msgs` need not fit the size of the queue.
+    ///
+    /// If the leader has been silent for 250 ms since a forwarded proposal, further proposals wait here for up to 10 s.
+    /// They go to the first leader that this node hears, or come back as inputs if this node wins the election.
     pub fn send(&self, messages: impl IntoIterator<Item = R::Message>) {
         self.send_all(messages, |_| false);
     }
@@ -204,6 +211,41 @@ impl<R: RaftCrate> Network<R> {
     }
 
     fn send_one(&self, burst: &Burst<'_, WireMessage>, message: R::Message, may_wait: bool) {
+        let head = R::head(&message);
+        if head.message_type == MessageType::PROP && self.proposals.must_wait() {
+            return self.forward(burst, self.proposals.hold(R::to_wire(message)), head.to);
+        }
+        self.send_now(burst, message, may_wait);
+        if self.proposals.is_waiting() {
+            self.release_proposals(burst, &head);
+        }
+    }
+
+    /// Passes the held proposals on, if a message of this node shows who leads.
+    fn release_proposals(&self, burst: &Burst<'_, WireMessage>, sent: &Head) {
+        match sent.message_type {
+            // raft-rs sends this response to a leader of an earlier term.
+            MessageType::APP_RESP if sent.index == 0 => {}
+            MessageType::APP_RESP | MessageType::HEARTBEAT_RESP => {
+                self.forward(burst, self.proposals.release(), sent.to);
+            }
+            MessageType::APP | MessageType::HEARTBEAT => {
+                for proposal in self.proposals.release() {
+                    let own = Received(proposal.with_receiver(sent.from), PhantomData);
+                    (self.inbox.deliver)(Input::Message(own));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn forward(&self, burst: &Burst<'_, WireMessage>, proposals: Vec<WireMessage>, to: MemberId) {
+        for proposal in proposals {
+            self.send_now(burst, R::from_wire(proposal.with_receiver(to)), false);
+        }
+    }
+
+    fn send_now(&self, burst: &Burst<'_, WireMessage>, message: R::Message, may_wait: bool) {
         let host = self.inbox.replicas.host_of(R::head(&message).to.0);
         let message = match &self.old {
             Some(old) => old.divert(self, host, message),
@@ -257,6 +299,7 @@ impl<R: RaftCrate> Clone for Network<R> {
             runtime: self.runtime.clone(),
             inbox: self.inbox.clone(),
             old: self.old.clone(),
+            proposals: self.proposals.clone(),
         }
     }
 }
