@@ -119,6 +119,11 @@ impl<C: RaftTypes> Appends<C> {
         within: Duration,
     ) -> Result<Outcome<Nine<C>>, Fault<C::NodeId>> {
         self.transfer.take_if(|transfer| transfer.vote != request.vote);
+        if self.transfer.is_none()
+            && let Some(held) = Box::pin(already_held(target, request, within / 2)).await
+        {
+            return Ok(Outcome::Accepted(Some(held)));
+        }
         let transfer = self.transfer.get_or_insert_with(|| Transfer {
             vote: request.vote.clone(),
             flight: Flight::new(target, within),
@@ -284,6 +289,29 @@ pub(crate) fn without_entries<C: RaftTypes>(
 ) -> Append<'_, Nine<C>> {
     let AppendEntriesRequest { vote, prev_log_id: prev, leader_commit: commit, .. } = request;
     Append { vote, prev: prev.as_ref(), entries: &[], commit: commit.as_ref() }
+}
+
+/// Returns the last entry of an earlier leader in `request`, if those entries are large and the node has them already.
+///
+/// A new leader searches for the end of each follower's log, and each probe carries entries. A heartbeat asks for less.
+async fn already_held<C: RaftTypes>(
+    target: &Target<Nine<C>>,
+    request: &AppendEntriesRequest<C>,
+    within: Duration,
+) -> Option<LogId<C::NodeId>> {
+    let term = request.vote.leader_id.term;
+    let count = request.entries.partition_point(|it| it.log_id.leader_id.term < term);
+    let (entries, empty) = (&request.entries[..count], without_entries(request));
+    let (last, codec) = (&entries.last()?.log_id, &target.link.codec);
+    let bytes = codec.append(MessageType::APP, Append { entries, ..empty }).ok()?.bytes;
+    if bytes < LARGE_BYTES {
+        return None;
+    }
+    let question = codec.append(MessageType::HEARTBEAT, Append { prev: Some(last), ..empty });
+    match target.call(question.map(|it| it.message), within, Codec::read_append_answer).await {
+        Ok((_, Outcome::Accepted(held))) => held.filter(|held| held == last),
+        _ => None,
+    }
 }
 
 /// Sends `request` without its entries. It takes another stream than they do, so it does not wait for them.

@@ -19,6 +19,7 @@ pub(crate) mod switching;
 pub(crate) mod tasks;
 
 use crate::raftpb::RaftMessage;
+use crate::transport::StreamKind;
 use crate::transport::api::tasks::{Phase, Tasks};
 use crate::transport::calls::Handlers;
 use crate::transport::connections::accept::{Listener, accept_connections};
@@ -160,6 +161,16 @@ impl<M: RaftMessage> Transport<M> {
             let has_posted = it.pipeline(PipelineLane::Append).level().bytes > 0;
             it.receipts.is_reading_appends(written_bytes, within)
                 || (has_posted && it.receipts.is_reading_posts(within))
+        })
+    }
+
+    /// Returns whether a heartbeat would leave at once. Without a stream, each earlier one takes a round trip.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_ready_for_heartbeat(&self, peer: MemberId) -> bool {
+        self.peers.find(peer).is_some_and(|it| {
+            let lane = it.pipeline(PipelineLane::Control);
+            it.queue(StreamKind::Message).is_open() || lane.is_open() && lane.level().messages == 0
         })
     }
 

@@ -10,6 +10,7 @@ use crate::wire::release::Release;
 use raftwire::raftpb::MessageType;
 use std::collections::VecDeque;
 use std::fmt;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -21,6 +22,9 @@ const WINDOW_BYTES_MAX: usize = 8 << 20;
 /// openraft probes for the end of a node's log, and each probe carries entries. So a message above this size waits until
 /// the node has accepted another one.
 const UNCONFIRMED_BYTES_MAX: usize = 2 * REQUEST_BYTES;
+
+/// The same limit for a node that has not accepted its last request. The probe of a new node always fails.
+const UNMATCHED_BYTES_MAX: usize = 64 << 10;
 
 pub struct Flight<R: Release> {
     call: Call,
@@ -103,7 +107,9 @@ impl<R: Release> Flight<R> {
         let encoded = target.link.encode_append(message_type, append);
         let Encoded { message, count, bytes } =
             encoded.map_err(|it| target.refused(it)).inspect_err(|it| target.warn(it))?;
-        if bytes > UNCONFIRMED_BYTES_MAX && !self.is_confirmed && prev.is_some() {
+        let is_matched = target.is_matched.load(Relaxed);
+        let bytes_max = if is_matched { UNCONFIRMED_BYTES_MAX } else { UNMATCHED_BYTES_MAX };
+        if bytes > bytes_max && !self.is_confirmed && prev.is_some() {
             self.window_bytes = 0;
             return if self.is_empty() { self.send(target, message_type, empty) } else { Ok(None) };
         }
@@ -142,6 +148,7 @@ impl<R: Release> Flight<R> {
         let answer = target.read_answer(answer, Codec::read_append_answer);
         let (count, outcome) = answer.inspect_err(|fault| target.warn(fault))?;
         self.deadline.answered(target);
+        target.is_matched.store(matches!(outcome, Outcome::Accepted(_)), Relaxed);
         let sent = self.remove(count, &outcome).ok_or_else(|| target.broken("a message was lost"));
         Poll::Ready(sent.map(|sent| (outcome, sent)))
     }

@@ -27,8 +27,8 @@ impl Reminder {
     pub(super) fn poll<R: Release>(&mut self, target: &Target<R>, cx: &mut Context<'_>) {
         while self.alarm.poll(self.due, cx).is_ready() {
             self.due = Instant::now() + self.interval;
-            // Without a stream each message takes a round trip, so the repeats would pile up.
-            if target.link.has_stream_to(target.member) {
+            // Otherwise the repeats would pile up.
+            if target.link.host.transport.is_ready_for_heartbeat(target.member) {
                 target.link.tell(target.route(), self.heartbeat.clone());
             }
         }

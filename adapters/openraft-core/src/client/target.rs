@@ -46,6 +46,8 @@ pub struct Target<R: Release> {
     is_peer: AtomicBool,
     /// How many calls of appends have timed out.
     pub(crate) timeouts: AtomicU32,
+    /// Whether the node has accepted the last append that it has answered.
+    pub(crate) is_matched: AtomicBool,
     refusals: Throttle,
 }
 
@@ -64,6 +66,7 @@ impl<R: Release> Target<R> {
             node: id,
             is_peer,
             timeouts: AtomicU32::new(0),
+            is_matched: AtomicBool::new(false),
             refusals: Throttle::default(),
         }
     }

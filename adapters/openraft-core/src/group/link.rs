@@ -240,8 +240,8 @@ impl<R: Release> Link<R> {
         self.places.take(place).map_err(|text| self.answer(caller, wire::failure(text))).ok()
     }
 
-    /// Whether heartbeats and answers to `peer` take a stream. Otherwise each one is an HTTP request.
-    pub(crate) fn has_stream_to(&self, peer: MemberId) -> bool {
+    /// Whether answers to `peer` take a stream. Otherwise each one is an HTTP request.
+    fn has_stream_to(&self, peer: MemberId) -> bool {
         let stats = self.host.transport.peer(peer);
         stats.is_some_and(|it| it.stream(StreamKind::Message).is_outgoing_open)
     }
