@@ -22,6 +22,7 @@ impl<M> Transport<M> {
     /// | raftwire, or a refused secret, certificate or cluster id | `Some(false)` |
     /// | another server, or one without TLS that stays silent or keeps closing connections | `Some(true)` |
     /// | a closed port, and this transport has [a port of its own](Self::serve) | `Some(true)`, because an old node lacks that port |
+    /// | nothing yet, because the first lookup of the name takes over 50 ms | `Some(true)` until that dial ends, so that the old network starts its own lookup |
     /// | any other failure | the same as before, and at first `Some(false)` |
     ///
     /// Returns `None` if the member is unknown, or until there is a first result. The transport keeps dialing a peer, but it dials a

@@ -10,7 +10,12 @@ use crate::transport::{
     BoxSocket, Cleartext, ConnectionError, Event, PeerUrl, Purpose, TransportError, Version,
 };
 use std::io;
-use tokio::time::Instant;
+use std::pin::pin;
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+
+/// How long the old network waits for the first lookup of a peer's name.
+const VERDICT_WAIT_MAX: Duration = Duration::from_millis(50);
 
 impl HttpClient {
     /// Connects to `peer` at `url`.
@@ -48,7 +53,17 @@ impl HttpClient {
             }
         };
         let not_connected = |it: &_| record(Finding::of_connecting(it, detection.has_own_port()));
-        let mut client = connect().await.inspect_err(not_connected)?;
+        let mut connecting = pin!(connect());
+        let connected = match timeout(VERDICT_WAIT_MAX, &mut connecting).await {
+            Ok(connected) => connected,
+            Err(_) => {
+                if context.dialer.names.awaits_first_lookup(url) {
+                    record(Finding::SlowLookup);
+                }
+                connecting.await
+            }
+        };
+        let mut client = connected.inspect_err(not_connected)?;
         let is_reusable = client.introduce(context, peer.id, url).await;
         record(Finding::of_greeting(is_reusable.as_ref().err(), url.is_tls()));
         if let Err(ConnectionError::MemberMismatch | ConnectionError::ClusterMismatch) = is_reusable

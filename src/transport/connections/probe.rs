@@ -17,6 +17,7 @@ use crate::transport::protocol::request::{check_probe_response, probe_request};
 use crate::transport::report::measurements::Measurement;
 use crate::transport::{ConnectionError, Event, PeerUrl, TransportMessage};
 use jiff::{SignedDuration, Timestamp};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
@@ -76,17 +77,26 @@ impl<M: TransportMessage> Prober<M> {
         let (context, peer) = (&*self.context, &self.peer);
         let Some(url) = peer.contact().url() else { return };
         let before = peer.contact().process();
-        let greeted = peer.while_at(&url, async {
+        let mut greeted = pin!(peer.while_at(&url, async {
             let mut client = HttpClient::dial(context, peer, &url).await.ok()?;
             client.greet(context, &url, None).await.ok().filter(|it| it.member == Some(peer.id))
-        });
-        match greeted.await.ok().flatten().map(|it| it.process()) {
-            Some(process) if process != before => {
-                peer.contact().found(&url, process);
-                self.connection = None;
+        }));
+        // After a power loss the dial hangs for seconds. The successor needs its answers sooner.
+        let wait_max = context.config.redial.wait_max;
+        let round_trip = peer.probes.stats().round_trip.unwrap_or_default();
+        let greeted = match timeout(wait_max / 8 + round_trip * 8, &mut greeted).await {
+            Ok(greeted) => greeted,
+            Err(_) => {
+                peer.contact().found_nobody();
+                greeted.await
             }
+        };
+        let process = greeted.ok().flatten().map(|it| it.process());
+        process.inspect(|process| peer.contact().found(&url, *process));
+        match process {
+            Some(process) if process != before => self.connection = None,
             // Limit the rate of these checks. Another process with the peer's id can cause one with each request.
-            _ => sleep(context.config.redial.wait_max / 2).await,
+            _ => sleep(wait_max / 2).await,
         }
     }
 

@@ -22,7 +22,10 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 const LOOKUP_HEAD_START: Duration = Duration::from_millis(25);
 
 /// The pause before a dial tries those addresses again, while the lookup still runs.
+///
+/// It doubles after each error but a refusal, because such an attempt may have cost a TLS handshake.
 const GUESS_PAUSE: Duration = Duration::from_millis(50);
+const GUESS_PAUSE_MAX: Duration = Duration::from_millis(400);
 
 /// A lookup that fails later than this has found no name server. So the addresses of the last one stay.
 const LOOKUP_ANSWER_MAX: Duration = Duration::from_secs(1);
@@ -40,6 +43,9 @@ const ADDRESS_HEAD_START: Duration = Duration::from_millis(250);
 /// The wait if a wrong member has answered at the next address. That member may answer faster than the right one.
 const WRONG_HEAD_START: Duration = Duration::from_secs(1);
 
+/// How long dials leave out an address at which a wrong member has answered. Each attempt costs that member a handshake.
+const WRONG_PAUSE: Duration = Duration::from_secs(1);
+
 /// How many names are remembered. Strangers can announce any number of them.
 const NAMES_MAX: usize = 1024;
 
@@ -53,8 +59,8 @@ pub(crate) struct Name(Arc<(PeerUrl, watch::Sender<State>)>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// The addresses in the order of their dials, and whether another member has answered at each.
-    addresses: Vec<(SocketAddr, bool)>,
+    /// The addresses in the order of their dials, and when another member has last answered at each.
+    addresses: Vec<(SocketAddr, Option<Instant>)>,
     /// When each running lookup began, oldest first.
     running: Vec<Instant>,
     /// When the lookup began that has answered last, and its error.
@@ -79,6 +85,12 @@ impl Names {
     /// Returns the addresses of the last lookup of `url`, if there was one.
     pub(crate) fn addresses(&self, url: &PeerUrl) -> Vec<SocketAddr> {
         self.all().iter().rfind(|name| name.0.0 == *url).map(Name::addresses).unwrap_or_default()
+    }
+
+    /// Whether a lookup of `url` runs, and none has answered.
+    pub(crate) fn awaits_first_lookup(&self, url: &PeerUrl) -> bool {
+        let awaits = |state: &State| state.answers == 0 && !state.running.is_empty();
+        self.all().iter().any(|name| name.0.0 == *url && awaits(&name.state()))
     }
 
     pub(crate) fn of(&self, url: &PeerUrl) -> Name {
@@ -115,8 +127,8 @@ impl Name {
     pub(crate) fn failed(&self, address: SocketAddr, is_wrong: bool) {
         self.change(|state| {
             if let Some(at) = state.addresses.iter().position(|it| it.0 == address) {
-                let (_, was_wrong) = state.addresses.remove(at);
-                state.addresses.push((address, is_wrong || was_wrong));
+                let (_, last_wrong) = state.addresses.remove(at);
+                state.addresses.push((address, is_wrong.then(Instant::now).or(last_wrong)));
             }
         });
     }
@@ -135,14 +147,21 @@ impl Name {
         } else if let Ok(answer) = timeout_at(began + LOOKUP_HEAD_START, &mut answer).await {
             answer?;
         } else {
+            let mut pause = GUESS_PAUSE;
             loop {
                 let mut guess = pin!(self.try_addresses(&dial));
                 let (answer, failed) = match first(&mut answer, &mut guess).await {
                     First::Left(answer) => (answer, None),
                     First::Right(Ok(dialed)) => return Ok(dialed),
-                    First::Right(Err(error)) => match timeout(GUESS_PAUSE, &mut answer).await {
+                    First::Right(Err(error)) => match timeout(pause, &mut answer).await {
                         Ok(answer) => (answer, Some(error)),
-                        Err(_) => continue,
+                        Err(_) => {
+                            pause = match error.kind() {
+                                ErrorKind::ConnectionRefused => GUESS_PAUSE,
+                                _ => GUESS_PAUSE_MAX.min(pause * 2),
+                            };
+                            continue;
+                        }
                     },
                 };
                 match failed {
@@ -177,6 +196,18 @@ impl Name {
         }
     }
 
+    /// Leaves out the addresses at which a wrong member has just answered, unless no other one is left.
+    fn addresses_to_try(&self) -> Vec<(SocketAddr, Option<Instant>)> {
+        let mut addresses = self.state().addresses.clone();
+        let is_due = |(_, wrong): &(_, Option<Instant>)| {
+            wrong.is_none_or(|time| time.elapsed() >= WRONG_PAUSE)
+        };
+        if addresses.iter().any(is_due) {
+            addresses.retain(is_due);
+        }
+        addresses
+    }
+
     /// Tries all addresses. Each dial starts a little later than the one before.
     ///
     /// While a dial hangs, an address that has refused is tried again. The peer may be restarting there.
@@ -184,7 +215,7 @@ impl Name {
         &self,
         dial: &impl Fn(SocketAddr) -> F,
     ) -> io::Result<(BoxSocket, SocketAddr)> {
-        let mut waiting = self.state().addresses.clone().into_iter().peekable();
+        let mut waiting = self.addresses_to_try().into_iter().peekable();
         let mut refused = VecDeque::new();
         let mut error = io::Error::new(ErrorKind::NotFound, "the host name has no address");
         let (mut running, mut head_start) = (Vec::new(), pin!(sleep(ADDRESS_HEAD_START)));
@@ -196,7 +227,7 @@ impl Name {
                 let next = || waiting.next().map(|it| it.0).or_else(|| refused.pop_front());
                 if let Some(address) = is_due.then(next).flatten() {
                     running.push((address, Box::pin(dial(address))));
-                    let is_wrong = waiting.peek().is_some_and(|(_, is_wrong)| *is_wrong);
+                    let is_wrong = waiting.peek().is_some_and(|(_, wrong)| wrong.is_some());
                     let time = if is_wrong { WRONG_HEAD_START } else { ADDRESS_HEAD_START };
                     head_start.as_mut().reset(Instant::now() + time);
                     continue;
@@ -251,7 +282,7 @@ impl Running {
                 state.addresses.retain(|(known, _)| addresses.contains(known));
                 for address in addresses {
                     if state.addresses.iter().all(|(known, _)| known != address) {
-                        state.addresses.push((*address, false));
+                        state.addresses.push((*address, None));
                     }
                 }
             }

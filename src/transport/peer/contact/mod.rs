@@ -198,6 +198,11 @@ impl Contact {
         }
     }
 
+    /// Records that nothing answers a check of the address. Until a process does, a new one may take over the streams.
+    pub(crate) fn found_nobody(&mut self) {
+        self.occupant.is_mute = true;
+    }
+
     /// Records what the process at a current address announces. Behind a proxy, that may be a former address.
     pub(crate) fn announced(&mut self, urls: Vec<PeerUrl>) {
         self.addresses.announced(urls);
@@ -319,8 +324,10 @@ impl Contact {
             self.effects.has_changed |= self.occupant.doubt_rarely(now);
             return Membership::Moved;
         }
-        let is_connected = self.has_reader(|reader| self.addresses.has_address(reader));
-        let answers = self.count(Role::Dialed) > 0;
+        let rival = claim.process.filter(|_| claim.process != self.process());
+        let is_alive = !rival.is_some_and(|rival| self.occupant.yields_to(rival));
+        let is_connected = is_alive && self.has_reader(|reader| self.addresses.has_address(reader));
+        let answers = is_alive && self.count(Role::Dialed) > 0;
         let is_occupant = answers && claim.process == self.process();
         let is_second = answers && self.process().is_some();
         let is_at_old_address = claim.from.is_some_and(|from| self.addresses.has_lost(from));

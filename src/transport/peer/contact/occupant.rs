@@ -34,6 +34,10 @@ pub(super) struct Occupant {
     superseded: Vec<Process>,
     /// Another process may have taken the address.
     pub(super) is_doubted: bool,
+    /// A check of the address has waited in vain, so the streams of `process` may only look open.
+    pub(super) is_mute: bool,
+    /// The other processes that have asked for streams, newest first, and whether the address has answered since.
+    rivals: Vec<(Process, bool)>,
     /// When a request of a replaced process last caused a check of the address.
     last_rare_doubt: Option<Instant>,
 }
@@ -42,6 +46,8 @@ impl Occupant {
     /// Returns whether another process has answered before.
     pub(super) fn found(&mut self, url: &PeerUrl, process: Option<Process>) -> bool {
         let before = std::mem::replace(&mut self.process, process);
+        self.is_mute = false;
+        self.rivals.iter_mut().for_each(|(_, is_refuted)| *is_refuted = true);
         let last_url = self.url.replace(url.clone());
         self.superseded.retain(|it| Some(*it) != process);
         if before == process {
@@ -53,6 +59,18 @@ impl Occupant {
             self.superseded.truncate(SUPERSEDED_MAX);
         }
         true
+    }
+
+    /// Records that `rival` asks for a stream. Returns whether it may be the successor of an occupant that is dead.
+    ///
+    /// Only the first check counts for a rival. Otherwise an old pod that keeps asking would win at any lost packet.
+    pub(super) fn yields_to(&mut self, rival: Process) -> bool {
+        let known = self.rivals.iter().find(|it| it.0 == rival).copied();
+        if known.is_none() {
+            self.rivals.truncate(SUPERSEDED_MAX - 1);
+            self.rivals.insert(0, (rival, false));
+        }
+        self.is_mute && known.is_some_and(|(_, is_refuted)| !is_refuted)
     }
 
     pub(super) fn has_superseded(&self, process: Process) -> bool {

@@ -84,6 +84,40 @@ fn a_process_without_a_name_displaces_nobody_from_an_address_that_the_name_has_l
 }
 
 #[test]
+fn a_mute_address_admits_only_a_process_that_no_check_has_refuted() {
+    let (mut contact, now) = contact(&[1]);
+    let [occupant, refuted, new] =
+        [1, 2, 3].map(|it| Claim { process: Some(Process(it)), ..Claim::default() });
+    contact.stream_opened(Dialed, Message, now);
+    for claim in [&refuted, &new] {
+        contact.found(&urls(&[1])[0], occupant.process);
+        assert_eq!(contact.admit(claim, true, now), Membership::Moved);
+    }
+    contact.found_nobody();
+    assert_eq!(
+        [&occupant, &refuted, &new].map(|it| contact.admit(it, true, now)),
+        [Membership::Peer, Membership::Moved, Membership::Peer]
+    );
+}
+
+#[test]
+fn a_slow_first_lookup_counts_as_the_old_network_until_its_dial_ends() {
+    use Finding::{Nothing, Other, Raftwire, SlowLookup};
+    for (findings, is_old) in [
+        (&[SlowLookup, SlowLookup][..], true),
+        (&[SlowLookup, Raftwire], false),
+        (&[SlowLookup, Nothing], false),
+        (&[SlowLookup, Other, Nothing], true),
+        (&[Raftwire, SlowLookup], false),
+        (&[Other, SlowLookup, Nothing], true),
+    ] {
+        let (mut contact, now) = contact(&[1]);
+        findings.iter().for_each(|it| contact.judge(*it, now));
+        assert_eq!(contact.is_old(), Some(is_old), "{findings:?}");
+    }
+}
+
+#[test]
 fn endless_signs_of_life_end_only_a_few_pauses() {
     let (mut contact, start) = contact(&[1]);
     for now in (0..1000).map(|step| start + Duration::from_millis(10 * step)) {
