@@ -69,3 +69,8 @@ fn a_probe_that_hangs_does_not_keep_a_restarted_follower_out() {
 fn a_node_that_has_moved_forwards_writes_before_its_name_follows() {
     scenes(&["3108"]);
 }
+
+#[test]
+fn a_follower_on_raft_rs_keeps_its_proposals_through_a_cut() {
+    scenes(&["11034"]);
+}

@@ -25,6 +25,9 @@ pub(super) const COPIES: Margin = Margin { factor: 3.0, slack: 1 << 20 };
 /// What the heartbeats of a group of five may take, on top of `COPIES`. tonic takes about half of that.
 pub(super) const IDLE_BYTES_PER_MS: u64 = 60;
 
+/// The TLS handshakes between a node that restarts and one peer. raftwire has eight connections where tonic has two.
+pub(super) const HANDSHAKES_BYTES: u64 = 8 * 4000;
+
 /// A role or a forwarded write adds a few tasks. A forgotten peer leaves a third more than a cluster of three has.
 pub(super) const TASKS_FACTOR: f64 = 1.25;
 
@@ -34,5 +37,5 @@ pub(crate) const CALM_PERIOD_MS: u64 = 6000;
 /// A cluster has two minutes to become calm.
 pub(crate) const CALM_PERIODS: u32 = 20;
 
-/// Elections are random. So a suspect scene runs this often on each network, as long as it stays suspect. The medians count.
+/// Elections are random. So a suspect scene runs this often on each network, as long as it stays suspect. The means count.
 pub(crate) const RUNS: [u64; 3] = [5, 15, 45];

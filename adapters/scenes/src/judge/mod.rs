@@ -5,7 +5,7 @@ mod outcome;
 
 pub(crate) use outcome::{Calm, Group, Outcome};
 
-use crate::scene::{Scene, WRITE_INTERVAL_MS};
+use crate::scene::Scene;
 use limits::Margin;
 
 #[derive(Debug, Default)]
@@ -18,7 +18,7 @@ pub(crate) struct Verdict {
 
 type Figure = fn(&Outcome) -> u64;
 
-/// Each slice has the same number of runs. A fault counts in any run of ours, and a figure by its median.
+/// Each slice has the same number of runs. A fault counts in any run of ours, and a figure by its mean.
 pub(crate) fn judge(scene: &Scene, ours: &[Outcome], theirs: &[Outcome]) -> Verdict {
     let mut findings = Vec::<String>::new();
     for (luck, outcome) in ours.iter().enumerate() {
@@ -34,36 +34,35 @@ pub(crate) fn judge(scene: &Scene, ours: &[Outcome], theirs: &[Outcome]) -> Verd
     }
     let for_each_group = |it: Margin| Margin { slack: it.slack * scene.groups, ..it };
     let (extra_ms, extra_bytes) = extra_work(scene, ours, theirs);
-    // During a switch, raftwire looks up the name of a new peer to learn that it is old. Only then does the old network look it up.
-    let lookup_ms = if scene.old_nodes.is_empty() { 0 } else { scene.lookup_ms() };
-    let (extra_ms, extra_writes) =
-        (extra_ms + lookup_ms, scene.groups * lookup_ms / WRITE_INTERVAL_MS);
+    let handshakes = u64::from(scene.has_tls) * scene.restarts() * (scene.nodes - 1);
+    let handshake_bytes = handshakes * limits::HANDSHAKES_BYTES;
+    // While candidates compete, a faster network lets one of them lead for a moment in a term that has no winner on tonic.
+    let lost = |runs| mean(runs, |it| it.lost_elections);
+    let extra_elections = lost(theirs).saturating_sub(lost(ours));
     let figures: [(&str, Figure, Margin, u64); 5] = [
-        ("elections", |it| it.elections, for_each_group(limits::ELECTIONS), 0),
-        (
-            "failed writes",
-            |it| it.failed_writes,
-            for_each_group(limits::FAILED_WRITES),
-            extra_writes,
-        ),
+        ("elections", |it| it.elections, for_each_group(limits::ELECTIONS), extra_elections),
+        ("failed writes", |it| it.failed_writes, for_each_group(limits::FAILED_WRITES), 0),
         ("longest wait in ms", |it| it.longest_wait_ms, limits::TIME_MS, extra_ms),
         ("catching up in ms", |it| it.catch_up_ms, limits::TIME_MS, extra_ms),
-        ("bytes", |it| it.sent_bytes, limits::BYTES, extra_bytes),
+        ("bytes", |it| it.sent_bytes, limits::BYTES, extra_bytes + handshake_bytes),
     ];
     // A run that stays down ends early, so its figures say nothing.
     for (name, figure, margin, extra) in
         figures.into_iter().filter(|_| our_down.or(their_down).is_none())
     {
-        let (our, their) = (median(ours, figure), median(theirs, figure));
+        let (our, their) = (mean(ours, figure), mean(theirs, figure));
         if margin.is_exceeded(our.saturating_sub(extra), their) {
             findings.push(format!("{name}: {our}, and {their} on tonic"));
         }
         is_better |= margin.is_exceeded(their, our);
     }
-    let (sent, needed) = (median(ours, |it| it.sent_bytes), median(ours, |it| it.needed_bytes));
-    let idle = median(ours, |it| it.duration_ms) * scene.groups * limits::IDLE_BYTES_PER_MS;
-    // During a switch, the bytes of the old network are among ours.
-    if scene.old_nodes.is_empty() && limits::COPIES.is_exceeded(sent.saturating_sub(idle), needed) {
+    let (sent, needed) = (mean(ours, |it| it.sent_bytes), mean(ours, |it| it.needed_bytes));
+    let idle = mean(ours, |it| it.duration_ms) * scene.groups * limits::IDLE_BYTES_PER_MS;
+    // The bytes of the old network, or those of handshakes, would look like copies.
+    if scene.old_nodes.is_empty()
+        && !scene.has_tls
+        && limits::COPIES.is_exceeded(sent.saturating_sub(idle), needed)
+    {
         findings.push(format!("copies: {sent} bytes are sent, and {needed} are needed"));
     }
     Verdict { is_better: is_better && findings.is_empty(), findings }
@@ -74,12 +73,12 @@ pub(crate) fn judge(scene: &Scene, ours: &[Outcome], theirs: &[Outcome]) -> Verd
 /// If a large write fails on tonic, no node has to catch up with it. And openraft purges no log while a call that
 /// needs it hangs, so tonic may get by without a snapshot.
 fn extra_work(scene: &Scene, ours: &[Outcome], theirs: &[Outcome]) -> (u64, u64) {
-    let extra = |figure: Figure| median(ours, figure).saturating_sub(median(theirs, figure));
+    let extra = |figure: Figure| mean(ours, figure).saturating_sub(mean(theirs, figure));
     let (written, snapshots) = (extra(|it| it.written_bytes), extra(|it| it.snapshots));
     let snapshot_bytes = snapshots * scene.state_bytes as u64;
     let ms = (written + snapshot_bytes) * 1000 / scene.slowest_link().bytes_per_second
         + snapshots.min(1) * (scene.read_ms + scene.install_ms);
-    (ms, written * scene.nodes + snapshot_bytes)
+    (ms, written * (scene.nodes + scene.joins()) + snapshot_bytes)
 }
 
 pub(crate) fn kind(finding: &str) -> &str {
@@ -91,10 +90,10 @@ fn stays_down(runs: &[Outcome]) -> Option<&String> {
     runs.iter().filter_map(|it| it.down.as_ref()).nth(runs.len() / 2)
 }
 
-fn median(runs: &[Outcome], figure: Figure) -> u64 {
-    let mut all = Vec::from_iter(runs.iter().map(figure));
-    all.sort_unstable();
-    all[all.len() / 2]
+/// Many figures have two typical values, for example with and without an election. A median would jump between them.
+fn mean(runs: &[Outcome], figure: Figure) -> u64 {
+    let count = runs.len() as u64;
+    (runs.iter().map(figure).sum::<u64>() + count / 2) / count
 }
 
 impl Margin {
@@ -131,6 +130,14 @@ mod tests {
         assert_eq!(found(|it| it.calm.tasks_per_pair = (4.0, 6.0)), ["tasks go on"]);
         assert_eq!(found(|it| it.elections = 2), ["elections"]);
         assert_eq!(found(|it| it.sent_bytes = 2 << 20), ["bytes", "copies"]);
+    }
+
+    #[test]
+    fn an_election_that_tonic_has_lost_excuses_one_of_ours() {
+        let theirs = || Outcome { lost_elections: 2, ..sound() };
+        assert!(kinds(|it| it.elections = 3, theirs()).is_empty());
+        assert_eq!(kinds(|it| it.elections = 4, theirs()), ["elections"]);
+        assert_eq!(kinds(|it| (it.elections, it.lost_elections) = (2, 2), theirs()), ["elections"]);
     }
 
     #[test]

@@ -12,6 +12,8 @@ pub(crate) struct Outcome {
     pub(crate) panic: Option<String>,
     /// The elections that had a winner.
     pub(crate) elections: u64,
+    /// The elections that had no winner, although a majority took part.
+    pub(crate) lost_elections: u64,
     pub(crate) failed_writes: u64,
     pub(crate) longest_wait_ms: u64,
     /// The longest time from the end of a fault until each node has applied a new write.
@@ -99,7 +101,8 @@ impl Calm {
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { elections, failed_writes, longest_wait_ms, catch_up_ms, sent_bytes, .. } = self;
-        write!(f, "{elections} elections, {failed_writes} failed writes, ")?;
+        write!(f, "{elections} elections, {} lost ones, ", self.lost_elections)?;
+        write!(f, "{failed_writes} failed writes, ")?;
         write!(f, "longest wait {longest_wait_ms} ms, caught up in {catch_up_ms} ms, ")?;
         write!(f, "{sent_bytes} bytes in {} ms, digest {:x}", self.duration_ms, self.digest)?;
         self.down.iter().chain(&self.faults()).try_for_each(|text| write!(f, "; {text}"))

@@ -38,7 +38,12 @@ pub(super) fn draw(seed: u64) -> Scene {
     }
     // Each load takes at most 8 s on the link, so that a run stays short.
     let bytes_max = usize::try_from(8 * scene.slowest_link().bytes_per_second).unwrap_or(0);
-    let bytes_max = if is_limited { bytes_max / 400 } else { bytes_max };
+    let bytes_max = match scene.raft {
+        _ if scene.old_nodes.is_empty() => bytes_max,
+        // The old network holds heartbeats back behind an entry. One that takes an election timeout never arrives in its term.
+        Raft::RaftRs => bytes_max / 8,
+        _ => bytes_max / 400,
+    };
     let state_bytes = dice.pick(&[0, 0, 100_000, 1 << 20, 5 << 20]).min(bytes_max);
     scene.state_bytes = state_bytes / usize::try_from(scene.groups).unwrap_or(1);
     scene.install_ms = dice.pick(&[0, 0, 0, 0, 400, 7000]);

@@ -192,6 +192,24 @@ impl Scene {
         slow.unwrap_or(0)
     }
 
+    pub(crate) fn restarts(&self) -> u64 {
+        let restarts = self.events.iter().map(|event| match *event {
+            Event::Restart { times, .. } => u64::from(times),
+            _ => 0,
+        });
+        restarts.sum()
+    }
+
+    /// Returns how often a node starts without data.
+    pub(crate) fn joins(&self) -> u64 {
+        let joins = self.events.iter().map(|event| match *event {
+            Event::Join { .. } | Event::Return { .. } => 1,
+            Event::Visits { count } => u64::from(count),
+            _ => 0,
+        });
+        joins.sum()
+    }
+
     /// Returns how long the largest load of an event takes on the slowest link.
     pub(crate) fn transfer_ms(&self) -> u64 {
         let bytes = self.events.iter().map(|event| match *event {

@@ -52,6 +52,8 @@ pub(crate) trait Replica {
     /// Returns the term if this node thinks that it leads.
     fn leading_term(&self) -> Option<u64>;
 
+    fn term(&self) -> u64;
+
     fn state(&self) -> &Shared;
 
     fn disk(&self) -> Disk;

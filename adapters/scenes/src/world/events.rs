@@ -2,7 +2,7 @@
 
 use super::{Down, WRITE_BYTES, World};
 use crate::net::{self, Ip, Net};
-use crate::scene::{Condition, Decoy, Event, Way, Who};
+use crate::scene::{Condition, Decoy, Event, Raft, Way, Who};
 use crate::service::{Change, name_of};
 use crate::trace::trace;
 
@@ -114,6 +114,10 @@ impl World {
     }
 
     fn restart(&mut self, id: u64, down_ms: u64, loses_power: bool) {
+        // A new leader of openraft searches the log of each follower, and sends entries again meanwhile.
+        if self.scene.raft != Raft::RaftRs && id == self.find(Who::Leader) {
+            self.needed_bytes += self.history_bytes();
+        }
         let disks = self.stop(id, loses_power);
         self.pass_about(down_ms);
         self.start(id, &disks);
@@ -155,13 +159,17 @@ impl World {
         Ok(())
     }
 
+    fn history_bytes(&self) -> u64 {
+        self.clients.writes.iter().map(|write| write.bytes as u64).sum()
+    }
+
     fn fresh_id(&self) -> u64 {
         self.ips.len() as u64 + 1
     }
 
     fn join(&mut self, id: u64, votes: bool, late_ms: u64) -> Result<(), Down> {
-        let history: usize = self.clients.writes.iter().map(|write| write.bytes).sum();
-        self.needed_bytes += history as u64 + self.scene.groups * self.scene.state_bytes as u64;
+        self.needed_bytes +=
+            self.history_bytes() + self.scene.groups * self.scene.state_bytes as u64;
         if !self.ips.contains_key(&id) {
             self.place(id);
         }

@@ -16,7 +16,7 @@ pub(crate) fn run(scene: Scene, on_raftwire: bool, luck: u64) -> Outcome {
     outcome.down = world.warm_up().err().map(|text| format!("at the start, {text}"));
     let (begin_ms, first_write, terms) = (world.now_ms, world.clients.writes.len(), world.terms());
     let (sent_bytes, tasks) = (net::with(|net| net.sent_bytes), world.tasks_per_pair());
-    let snapshots = SNAPSHOTS.get();
+    let (snapshots, rounds) = (SNAPSHOTS.get(), world.rounds.len());
     (world.catch_up_ms, world.needed_bytes) = (0, 0);
     if outcome.down.is_none() {
         outcome.down = world.play_all().err();
@@ -28,6 +28,8 @@ pub(crate) fn run(scene: Scene, on_raftwire: bool, luck: u64) -> Outcome {
         outcome.down = world.wait("writes have no result", |it| it.clients.are_done()).err();
     }
     outcome.elections = world.terms().saturating_sub(terms);
+    outcome.lost_elections =
+        ((world.rounds.len() - rounds) as u64).saturating_sub(outcome.elections);
     outcome.failed_writes = world.clients.failed(first_write);
     outcome.longest_wait_ms = world.clients.longest_wait_ms(first_write, world.now_ms);
     outcome.groups = world.groups().map(|group| world.group(group)).collect();
@@ -121,6 +123,14 @@ impl World {
             self.nodes.values().map(|it| it.replicas[group].state().lock().terms.len()).max()
         };
         self.groups().filter_map(of_group).sum::<usize>() as u64
+    }
+
+    pub(super) fn record_rounds(&mut self) {
+        for group in self.groups() {
+            let mut terms = Vec::from_iter(self.nodes.values().map(|it| it.replicas[group].term()));
+            terms.sort_unstable_by(|one, other| other.cmp(one));
+            self.rounds.extend(terms.get(terms.len() / 2).map(|term| (group, *term)));
+        }
     }
 
     fn group(&self, group: usize) -> Group {

@@ -23,6 +23,9 @@ use std::time::Duration;
 /// tokio does not tell when its next timer is due. A step in each millisecond would take most of the time of a run.
 const IDLE_STEP_MS: u64 = 5;
 
+/// How often the terms are read. That is less than any election timeout.
+const ROUND_CHECK_MS: u64 = 100;
+
 const WRITE_BYTES: usize = 100;
 
 /// The default of the `Forwarder`.
@@ -53,6 +56,8 @@ struct World {
     clients: Clients,
     /// Gives each process and each host its index.
     serial: u16,
+    /// For each group, the terms that a majority of the nodes has been in.
+    rounds: BTreeSet<(usize, u64)>,
     catch_up_ms: u64,
     needed_bytes: u64,
     ghost_writes: u64,
@@ -73,6 +78,7 @@ impl World {
             is_writing: true,
             clients: Clients::new(Duration::from_millis(PATIENCE_MS + 4 * scene.transfer_ms())),
             serial: 0,
+            rounds: BTreeSet::new(),
             catch_up_ms: 0,
             needed_bytes: 0,
             ghost_writes: 0,
@@ -148,6 +154,9 @@ impl World {
             if woken.is_some() || now_ms.is_multiple_of(IDLE_STEP_MS) {
                 process.run(now_ms, woken.unwrap_or_default());
             }
+        }
+        if now_ms.is_multiple_of(ROUND_CHECK_MS) {
+            self.record_rounds();
         }
     }
 

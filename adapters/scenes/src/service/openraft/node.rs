@@ -200,6 +200,10 @@ impl Replica for Node {
         (leader == Some(self.id)).then_some(term)
     }
 
+    fn term(&self) -> u64 {
+        leader_and_term(&self.raft).1
+    }
+
     fn state(&self) -> &Shared {
         &self.store.state
     }

@@ -8,12 +8,12 @@ use super::grpc::{Channels, Routes};
 use super::{BoxError, Change, Command, Disk, Replica, Setup, Shared, address_of, port};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use node::{Node, Request, Requests, Way};
+use node::{Node, Request, Requests, Role, Way};
 use plain::Plain;
 use raftwire::transport::{GroupRouter, Transport};
 use raftwire_raft_rs_any::{ClusterId, GroupId, MemberId, Network, config, declare_raft};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 use store::Store;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
@@ -23,7 +23,7 @@ declare_raft!(RaftRs = raft, protobuf);
 struct Group {
     requests: Requests,
     store: Store,
-    leading_term: Arc<AtomicU64>,
+    role: Arc<Role>,
 }
 
 pub(super) fn start(setup: &Setup, disks: &[Disk]) -> Result<Vec<Box<dyn Replica>>, BoxError> {
@@ -62,10 +62,10 @@ pub(super) fn start(setup: &Setup, disks: &[Disk]) -> Result<Vec<Box<dyn Replica
                 Way::Raftwire(network)
             }
         };
-        let leading_term = Arc::<AtomicU64>::default();
+        let role = Arc::<Role>::default();
         states.push(store.state.clone());
-        nodes.push((Node::new(setup, group, store.clone(), way, leading_term.clone())?, inbox));
-        replicas.push(Box::new(Group { requests, store, leading_term }));
+        nodes.push((Node::new(setup, group, store.clone(), way, role.clone())?, inbox));
+        replicas.push(Box::new(Group { requests, store, role }));
     }
     for (node, inbox) in nodes {
         tokio::spawn(node.run(inbox, states.clone()));
@@ -96,7 +96,11 @@ impl Replica for Group {
     }
 
     fn leading_term(&self) -> Option<u64> {
-        Some(self.leading_term.load(Relaxed)).filter(|term| *term > 0)
+        self.role.leads.load(Relaxed).then(|| self.term())
+    }
+
+    fn term(&self) -> u64 {
+        self.role.term.load(Relaxed)
     }
 
     fn state(&self) -> &Shared {

@@ -11,7 +11,7 @@ use raft::{RawNode, SnapshotStatus, StateRole};
 use raftwire_raft_rs_any::{Input, MemberId, Network};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use tokio::sync::oneshot::Sender;
@@ -37,10 +37,17 @@ pub(super) enum Way {
     Raftwire(Network<RaftRs>),
 }
 
+/// What the node shows to the scene.
+#[derive(Default)]
+pub(super) struct Role {
+    pub(super) term: AtomicU64,
+    pub(super) leads: AtomicBool,
+}
+
 pub(super) struct Node {
     raw: RawNode<Store>,
     way: Way,
-    leading_term: Arc<AtomicU64>,
+    role: Arc<Role>,
     install_time: Duration,
     /// Decides the election timeouts, which raft-rs would draw without the seed.
     luck: u64,
@@ -59,7 +66,7 @@ impl Node {
         group: u64,
         store: Store,
         way: Way,
-        leading_term: Arc<AtomicU64>,
+        role: Arc<Role>,
     ) -> Result<Self, BoxError> {
         let config = raft::Config { applied: store.log().applied, ..raft::Config::new(setup.id) };
         let mut raw = RawNode::new(&config, store, &slog::Logger::root(slog::Discard, slog::o!()))?;
@@ -69,7 +76,7 @@ impl Node {
         Ok(Self {
             raw,
             way,
-            leading_term,
+            role,
             install_time: Duration::from_millis(setup.scene.install_ms),
             luck: fastrand::u64(..),
             unproposed: Vec::new(),
@@ -97,8 +104,8 @@ impl Node {
             while self.raw.has_ready() {
                 self.handle_ready().await;
             }
-            let leads = self.raw.raft.state == StateRole::Leader;
-            self.leading_term.store(if leads { self.raw.raft.term } else { 0 }, Relaxed);
+            self.role.leads.store(self.raw.raft.state == StateRole::Leader, Relaxed);
+            self.role.term.store(self.raw.raft.term, Relaxed);
         }
     }
 
