@@ -62,6 +62,11 @@ impl WireMessage {
         self
     }
 
+    /// Frees the unused part of the list of entries. A list from the pool may be long.
+    pub(crate) fn shrink(&mut self) {
+        self.entries.shrink_to_fit();
+    }
+
     /// Returns about how much memory the message takes.
     pub(crate) fn memory_bytes(&self) -> usize {
         let len = |payload: &Option<Bytes>| payload.as_ref().map_or(0, Bytes::len);

@@ -3,7 +3,7 @@
 use crate::inbox::Inbox;
 use crate::old_network::OldNetwork;
 use crate::order::send_by_peer;
-use crate::proposals::Proposals;
+use crate::proposals::{HOLD_MAX, Holding, Proposals};
 use crate::replicas::Replicas;
 use crate::{Drives, Input, RaftCrate, Received, WireMessage};
 use raftwire::raftpb::{Head, MessageType, RaftMessage};
@@ -151,7 +151,7 @@ impl<R: RaftCrate> Network<R> {
     /// holds, raftwire drops the rest, and makes raft-rs send them again when the queue has drained.
     /// So `max_size_per_msg` and `max_inflight_msgs` need not fit the size of the queue.
     ///
-    /// If the leader has been silent for 250 ms since a forwarded proposal, further proposals wait here for up to 10 s.
+    /// If the leader has been silent for 250 ms since a forwarded proposal, up to 1 MiB of further ones waits here for up to 10 s.
     /// They go to the first leader that this node hears, or come back as inputs if this node wins the election.
     pub fn send(&self, messages: impl IntoIterator<Item = R::Message>) {
         self.send_all(messages, |_| false);
@@ -213,11 +213,28 @@ impl<R: RaftCrate> Network<R> {
     fn send_one(&self, burst: &Burst<'_, WireMessage>, message: R::Message, may_wait: bool) {
         let head = R::head(&message);
         if head.message_type == MessageType::PROP && self.proposals.must_wait() {
-            return self.forward(burst, self.proposals.hold(R::to_wire(message)), head.to);
+            return self.hold(burst, message);
         }
         self.send_now(burst, message, may_wait);
         if self.proposals.is_waiting() {
             self.release_proposals(burst, &head);
+        }
+    }
+
+    #[cold]
+    fn hold(&self, burst: &Burst<'_, WireMessage>, proposal: R::Message) {
+        let leader = R::head(&proposal).to;
+        match self.proposals.hold(R::to_wire(proposal)) {
+            Holding::First => {
+                let network = self.clone();
+                self.runtime.spawn(async move {
+                    tokio::time::sleep(HOLD_MAX).await;
+                    let late = network.proposals.take_late();
+                    network.forward(&network.transport.burst(), late, leader);
+                });
+            }
+            Holding::Further => {}
+            Holding::Refused(proposal) => self.send_now(burst, R::from_wire(proposal), false),
         }
     }
 

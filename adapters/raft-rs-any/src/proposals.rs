@@ -14,10 +14,12 @@ use tokio::time::Instant;
 /// How long the leader may be silent after a proposal. A leader that works answers with an append.
 const SILENCE_MAX: Duration = Duration::from_millis(250);
 
-/// How long a proposal is held. That covers a broken stream and an election. Afterwards its client has probably given up.
-const HOLD_MAX: Duration = Duration::from_secs(10);
+/// How long a proposal is held. That covers a broken stream and an election.
+///
+/// Then it is sent anyway, because a leader may have stopped its heartbeats until the next proposal.
+pub(crate) const HOLD_MAX: Duration = Duration::from_secs(10);
 
-/// How much one group holds. Further proposals are sent, and may be lost.
+/// How much one group holds. A proposal that does not fit is sent, and may be lost.
 const HELD_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Default)]
@@ -31,8 +33,24 @@ pub(crate) struct Proposals {
 struct State {
     /// When the first proposal was sent since a leader was last heard.
     silent_since: Option<Instant>,
-    held: Vec<(Instant, WireMessage)>,
-    held_bytes: usize,
+    held: Held,
+}
+
+#[derive(Default)]
+struct Held {
+    since: Option<Instant>,
+    proposals: Vec<WireMessage>,
+    bytes: usize,
+}
+
+/// What [`Proposals::hold`] has done with a proposal.
+#[allow(clippy::large_enum_variant, reason = "it is returned once, and never stored")]
+pub(crate) enum Holding {
+    /// No other one is held. The caller must call [`Proposals::take_late`] after [`HOLD_MAX`].
+    First,
+    Further,
+    /// The caller must send it.
+    Refused(WireMessage),
 }
 
 impl Proposals {
@@ -43,20 +61,18 @@ impl Proposals {
         now - *state.silent_since.get_or_insert(now) >= SILENCE_MAX
     }
 
-    /// Holds a proposal. Returns all held proposals if they must be sent now, because they reach a limit.
-    ///
-    /// The limit of time is for a leader that has stopped its heartbeats, and wakes only at a proposal.
-    pub(crate) fn hold(&self, proposal: WireMessage) -> Vec<WireMessage> {
-        let (mut state, now) = (self.state(), Instant::now());
-        state.held_bytes += proposal.memory_bytes();
-        state.held.push((now, proposal));
-        let is_late = state.silent_since.is_none_or(|since| now - since >= HOLD_MAX);
-        if !is_late && state.held_bytes <= HELD_BYTES_MAX {
-            return Vec::new();
+    pub(crate) fn hold(&self, mut proposal: WireMessage) -> Holding {
+        proposal.shrink();
+        let State { silent_since, held } = &mut *self.state();
+        let bytes = held.bytes + proposal.memory_bytes();
+        // Another thread may have heard the leader since `must_wait`.
+        if silent_since.is_none() || bytes > HELD_BYTES_MAX {
+            return Holding::Refused(proposal);
         }
-        let all = take(&mut *state);
-        state.silent_since = Some(now);
-        all.into_recent()
+        held.since.get_or_insert_with(Instant::now);
+        held.bytes = bytes;
+        held.proposals.push(proposal);
+        if held.proposals.len() == 1 { Holding::First } else { Holding::Further }
     }
 
     /// Whether a proposal was due since a leader was last heard.
@@ -69,17 +85,17 @@ impl Proposals {
     pub(crate) fn release(&self) -> Vec<WireMessage> {
         let mut state = self.state();
         self.is_waiting.store(false, Relaxed);
-        take(&mut *state).into_recent()
+        take(&mut *state).held.proposals
+    }
+
+    /// Returns the held proposals if the first one has waited for [`HOLD_MAX`].
+    pub(crate) fn take_late(&self) -> Vec<WireMessage> {
+        let held = &mut self.state().held;
+        let is_late = held.since.is_some_and(|since| since.elapsed() >= HOLD_MAX);
+        if is_late { take(held).proposals } else { Vec::new() }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl State {
-    fn into_recent(self) -> Vec<WireMessage> {
-        let recent = self.held.into_iter().filter(|(since, _)| since.elapsed() < HOLD_MAX);
-        recent.map(|(_, proposal)| proposal).collect()
     }
 }

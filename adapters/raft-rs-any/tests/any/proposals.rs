@@ -44,7 +44,7 @@ impl Follower {
 }
 
 async fn pass(ms: u64) {
-    tokio::time::advance(Duration::from_millis(ms)).await;
+    tokio::time::sleep(Duration::from_millis(ms)).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -84,24 +84,25 @@ async fn a_node_that_wins_the_election_gets_its_proposals_back_in_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_old_proposal_is_never_sent() {
+async fn a_leader_that_stays_silent_gets_the_proposals_after_ten_seconds() {
     let node = Follower::waiting();
     for _ in 0..2 {
         pass(1000).await;
         assert!(node.propose(0).is_empty());
     }
-    pass(9000).await;
-    assert_eq!(node.send(MsgHeartbeatResponse, 2), [2, 2]);
+    pass(8990).await;
+    assert!(node.receivers().is_empty());
+    pass(20).await;
+    assert_eq!(node.receivers(), [2, 2]);
+    assert_eq!(node.send(MsgHeartbeatResponse, 2), [2]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn proposals_are_sent_at_the_limits_of_size_and_time() {
+async fn a_proposal_that_does_not_fit_is_sent_alone() {
     let node = Follower::waiting();
     pass(250).await;
     assert!(node.propose(600_000).is_empty());
-    assert_eq!(node.propose(600_000), [2, 2]);
-    pass(9000).await;
+    assert_eq!(node.propose(600_000), [2]);
     assert!(node.propose(0).is_empty());
-    pass(1000).await;
-    assert_eq!(node.propose(0), [2, 2]);
+    assert_eq!(node.send(MsgHeartbeatResponse, 3), [3, 3, 3]);
 }

@@ -1,11 +1,11 @@
 //! A follower is removed while it runs, with raft-rs's default settings.
 
 use crate::cluster::{Host, Node};
-use crate::raw_node;
+use crate::{message, raw_node};
 use protobuf::Message as _;
-use raft::eraftpb::{ConfChange, ConfChangeType, EntryType};
+use raft::eraftpb::{ConfChange, ConfChangeType, EntryType, MessageType};
 use raft::storage::MemStorage;
-use raftwire_raft_rs_any::MemberId;
+use raftwire_raft_rs_any::{Input, MemberId};
 use raftwire_testkit::links::Links;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -64,4 +64,24 @@ async fn a_forgotten_follower_learns_of_its_removal_and_causes_no_election() {
 async fn a_banned_follower_that_has_missed_its_removal_causes_no_election() {
     let ban = |host: &Host, id| host.network.transport().remove_peer(id);
     assert_eq!(remove_follower(true, ban).await, (false, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_forgotten_node_can_be_added_again() {
+    let links = Links::new(1000, Duration::from_millis(1));
+    let [one, two] = [1, 2].map(|id| {
+        let host: Host = Host::start(id, |it| links.configure(it));
+        links.plug(id, host.network.transport());
+        host.network.set_peer(3 - id, Links::address(3 - id)).unwrap();
+        host
+    });
+    one.network.transport().forget_peer(MemberId(2));
+    sleep(Duration::from_secs(30)).await;
+    one.network.set_peer(2, Links::address(2)).unwrap();
+    one.network.send([message(MessageType::MsgHeartbeat, 1, 2)]);
+    two.network.send([message(MessageType::MsgHeartbeatResponse, 2, 1)]);
+    sleep(Duration::from_secs(1)).await;
+    for host in [one, two] {
+        assert!(host.inputs.try_iter().any(|it| matches!(it, Input::Message(_))));
+    }
 }
