@@ -71,6 +71,6 @@ fn a_node_that_has_moved_forwards_writes_before_its_name_follows() {
 }
 
 #[test]
-fn a_follower_on_raft_rs_keeps_its_proposals_through_a_cut() {
+fn a_cut_loses_no_more_proposals_of_raft_rs_than_on_tonic() {
     scenes(&["11034"]);
 }

@@ -26,7 +26,8 @@ pub(super) const COPIES: Margin = Margin { factor: 3.0, slack: 1 << 20 };
 pub(super) const IDLE_BYTES_PER_MS: u64 = 60;
 
 /// The TLS handshakes between a node that restarts and one peer. raftwire has eight connections where tonic has two.
-pub(super) const HANDSHAKES_BYTES: u64 = 8 * 4000;
+pub(super) const HANDSHAKES_PER_PEER: u64 = 8;
+pub(super) const HANDSHAKE_BYTES: u64 = 4000;
 
 /// A role or a forwarded write adds a few tasks. A forgotten peer leaves a third more than a cluster of three has.
 pub(super) const TASKS_FACTOR: f64 = 1.25;

@@ -34,8 +34,8 @@ pub(crate) fn judge(scene: &Scene, ours: &[Outcome], theirs: &[Outcome]) -> Verd
     }
     let for_each_group = |it: Margin| Margin { slack: it.slack * scene.groups, ..it };
     let (extra_ms, extra_bytes) = extra_work(scene, ours, theirs);
-    let handshakes = u64::from(scene.has_tls) * scene.restarts() * (scene.nodes - 1);
-    let handshake_bytes = handshakes * limits::HANDSHAKES_BYTES;
+    let reunions = u64::from(scene.has_tls) * scene.restarts() * (scene.nodes - 1);
+    let handshake_bytes = reunions * limits::HANDSHAKES_PER_PEER * limits::HANDSHAKE_BYTES;
     // While candidates compete, a faster network lets one of them lead for a moment in a term that has no winner on tonic.
     let lost = |runs| mean(runs, |it| it.lost_elections);
     let extra_elections = lost(theirs).saturating_sub(lost(ours));
@@ -58,10 +58,10 @@ pub(crate) fn judge(scene: &Scene, ours: &[Outcome], theirs: &[Outcome]) -> Verd
     }
     let (sent, needed) = (mean(ours, |it| it.sent_bytes), mean(ours, |it| it.needed_bytes));
     let idle = mean(ours, |it| it.duration_ms) * scene.groups * limits::IDLE_BYTES_PER_MS;
-    // The bytes of the old network, or those of handshakes, would look like copies.
+    let overhead = idle + mean(ours, |it| it.handshakes) * limits::HANDSHAKE_BYTES;
+    // During a switch, the bytes of the old network are among ours.
     if scene.old_nodes.is_empty()
-        && !scene.has_tls
-        && limits::COPIES.is_exceeded(sent.saturating_sub(idle), needed)
+        && limits::COPIES.is_exceeded(sent.saturating_sub(overhead), needed)
     {
         findings.push(format!("copies: {sent} bytes are sent, and {needed} are needed"));
     }

@@ -19,6 +19,8 @@ pub(crate) struct Outcome {
     /// The longest time from the end of a fault until each node has applied a new write.
     pub(crate) catch_up_ms: u64,
     pub(crate) sent_bytes: u64,
+    /// The dials, if the scene has TLS.
+    pub(crate) handshakes: u64,
     /// The entries and snapshots, once for each node.
     pub(crate) needed_bytes: u64,
     /// The data of the acknowledged writes.

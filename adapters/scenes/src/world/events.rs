@@ -114,9 +114,9 @@ impl World {
     }
 
     fn restart(&mut self, id: u64, down_ms: u64, loses_power: bool) {
-        // A new leader of openraft searches the log of each follower, and sends entries again meanwhile.
+        // A new leader of openraft searches the log of each follower, and sends entries or a snapshot again meanwhile.
         if self.scene.raft != Raft::RaftRs && id == self.find(Who::Leader) {
-            self.needed_bytes += self.history_bytes();
+            self.needed_bytes += self.whole_state_bytes();
         }
         let disks = self.stop(id, loses_power);
         self.pass_about(down_ms);
@@ -159,8 +159,10 @@ impl World {
         Ok(())
     }
 
-    fn history_bytes(&self) -> u64 {
-        self.clients.writes.iter().map(|write| write.bytes as u64).sum()
+    /// Returns the size of all entries, and of one snapshot for each group.
+    fn whole_state_bytes(&self) -> u64 {
+        let entries: u64 = self.clients.writes.iter().map(|write| write.bytes as u64).sum();
+        entries + self.scene.groups * self.scene.state_bytes as u64
     }
 
     fn fresh_id(&self) -> u64 {
@@ -168,8 +170,7 @@ impl World {
     }
 
     fn join(&mut self, id: u64, votes: bool, late_ms: u64) -> Result<(), Down> {
-        self.needed_bytes +=
-            self.history_bytes() + self.scene.groups * self.scene.state_bytes as u64;
+        self.needed_bytes += self.whole_state_bytes();
         if !self.ips.contains_key(&id) {
             self.place(id);
         }
