@@ -54,11 +54,13 @@ impl Pause {
 }
 
 /// Sends heartbeats while `send` sends a snapshot, because openraft sends none. A failure returns after a pause.
-pub(crate) async fn with_heartbeats<C: RaftTypes, T>(
+///
+/// Returns the node's vote. A higher one ends the transfer, because openraft does not cancel it for a deposed leader.
+pub(crate) async fn with_heartbeats<C: RaftTypes>(
     target: &Target<Nine<C>>,
     vote: &Vote<C::NodeId>,
-    send: impl Future<Output = Result<T, Fault<C::NodeId>>>,
-) -> Result<T, Fault<C::NodeId>> {
+    send: impl Future<Output = Result<Vote<C::NodeId>, Fault<C::NodeId>>>,
+) -> Result<Vote<C::NodeId>, Fault<C::NodeId>> {
     let is_up = AtomicBool::new(false);
     let heartbeats = async {
         loop {
@@ -67,7 +69,10 @@ pub(crate) async fn with_heartbeats<C: RaftTypes, T>(
             let request = target.link.codec.append(MessageType::HEARTBEAT, append);
             let answer =
                 target.call(request.map(|it| it.message), PAUSE, Codec::read_append_answer);
-            is_up.store(matches!(answer.await, Ok((_, Outcome::Accepted(_)))), Relaxed);
+            match answer.await {
+                Ok((_, Outcome::HigherVote(other))) if other > *vote => return Ok(other),
+                answer => is_up.store(matches!(answer, Ok((_, Outcome::Accepted(_)))), Relaxed),
+            }
         }
     };
     let send = async {
@@ -81,7 +86,7 @@ pub(crate) async fn with_heartbeats<C: RaftTypes, T>(
     tokio::select! {
         biased;
         sent = send => sent,
-        never = heartbeats => never,
+        deposed = heartbeats => deposed,
     }
 }
 

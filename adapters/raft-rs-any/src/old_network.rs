@@ -42,7 +42,7 @@ impl<R: RaftCrate> OldNetwork<R> {
         host: MemberId,
         message: R::Message,
     ) -> Option<R::Message> {
-        let is_old = network.transport().is_old_peer(host);
+        let is_old = network.transport().is_presumed_old(host);
         // The transport goes on dialing only peers. A remote would keep its first verdict for ever.
         let is_known = is_old == Some(false) || network.transport().adopt_remote(host).is_ok();
         let is_dialing = is_known && is_old.is_none();
@@ -69,11 +69,11 @@ impl<R: RaftCrate> OldNetwork<R> {
 
     async fn send_after_dial(self: Arc<Self>, network: Network<R>, host: MemberId) {
         let transport = network.transport();
-        let _ = timeout(WAIT_MAX, transport.old_peer_changed(host, None)).await;
+        let _ = timeout(WAIT_MAX, transport.presumption_changed(host, None)).await;
         while let Some(messages) = self.take_waiting(host) {
             let burst = transport.burst();
             for message in messages {
-                match transport.is_old_peer(host) {
+                match transport.is_presumed_old(host) {
                     Some(true) => (self.send)(R::from_wire(message)),
                     Some(false) => network.send_wire(&burst, host, &message, false),
                     None => network.inbox.report_unsent(&message.head()),

@@ -22,7 +22,6 @@ impl<M> Transport<M> {
     /// | raftwire, or a refused secret, certificate or cluster id | `Some(false)` |
     /// | another server, or one without TLS that stays silent or keeps closing connections | `Some(true)` |
     /// | a closed port, and this transport has [a port of its own](Self::serve) | `Some(true)`, because an old node lacks that port |
-    /// | nothing yet, because the first lookup of the name takes over 50 ms | `Some(true)` until that dial ends, so that the old network starts its own lookup |
     /// | any other failure | the same as before, and at first `Some(false)` |
     ///
     /// Returns `None` if the member is unknown, or until there is a first result. The transport keeps dialing a peer, but it dials a
@@ -34,9 +33,33 @@ impl<M> Transport<M> {
 
     /// Waits until a dial has made [`is_old_peer`](Self::is_old_peer) differ from `known`, and returns the new value.
     pub async fn old_peer_changed(&self, peer: MemberId, known: Option<bool>) -> Option<bool> {
+        self.until_differs(known, || self.is_old_peer(peer)).await
+    }
+
+    /// Does what [`is_old_peer`](Self::is_old_peer) does, but takes a peer for old while its first lookup is slow.
+    ///
+    /// The old network needs a lookup of its own. Raft would time out if that began only after this one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_presumed_old(&self, peer: MemberId) -> Option<bool> {
+        let peer = self.peers.receiver(peer).filter(|_| self.peers.detection.is_on())?;
+        peer.contact().is_presumed_old()
+    }
+
+    /// Waits until [`is_presumed_old`](Self::is_presumed_old) differs from `known`, and returns the new value.
+    #[doc(hidden)]
+    pub async fn presumption_changed(&self, peer: MemberId, known: Option<bool>) -> Option<bool> {
+        self.until_differs(known, || self.is_presumed_old(peer)).await
+    }
+
+    async fn until_differs(
+        &self,
+        known: Option<bool>,
+        read: impl Fn() -> Option<bool>,
+    ) -> Option<bool> {
         loop {
             let changed = self.peers.detection.changed.notified();
-            match self.is_old_peer(peer) {
+            match read() {
                 now if now == known => changed.await,
                 now => return now,
             }

@@ -58,7 +58,7 @@ impl HttpClient {
             Ok(connected) => connected,
             Err(_) => {
                 if context.dialer.names.awaits_first_lookup(url) {
-                    record(Finding::SlowLookup);
+                    peer.contact().lookup_is_slow();
                 }
                 connecting.await
             }

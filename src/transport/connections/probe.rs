@@ -82,12 +82,14 @@ impl<M: TransportMessage> Prober<M> {
             client.greet(context, &url, None).await.ok().filter(|it| it.member == Some(peer.id))
         }));
         // After a power loss the dial hangs for seconds. The successor needs its answers sooner.
-        let wait_max = context.config.redial.wait_max;
+        let (wait_max, heard) = (context.config.redial.wait_max, peer.receipts.stream_bytes());
         let round_trip = peer.probes.stats().round_trip.unwrap_or_default();
         let greeted = match timeout(wait_max / 8 + round_trip * 8, &mut greeted).await {
             Ok(greeted) => greeted,
             Err(_) => {
-                peer.contact().found_nobody();
+                if peer.receipts.stream_bytes() == heard {
+                    peer.contact().found_nobody();
+                }
                 greeted.await
             }
         };

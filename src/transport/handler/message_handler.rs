@@ -121,7 +121,7 @@ pub trait MessageHandler<M>: Send + Sync + 'static {
     /// Returns `Ready` if the handler can accept another message from `from`. Always ready by default.
     ///
     /// The transport calls this before each message. After `Pending` it stops reading the stream until the
-    /// task is woken. The peer can then write until the sockets' buffers are full, and ends the stream after
+    /// task is woken. The peer can then write until the sockets' buffers are full, and in etcd's dialects ends the stream after
     /// its [write timeout](crate::transport::Timeouts::write). This also holds back heartbeats and votes. To slow a leader
     /// down, use [`poll_append_ready`](Self::poll_append_ready).
     ///
@@ -139,6 +139,7 @@ pub trait MessageHandler<M>: Send + Sync + 'static {
     ///
     /// If the sockets stay full for the leader's [write timeout](crate::transport::Timeouts::write), it closes that stream and loses
     /// the appends in its queue. Later ones may then overtake those in the old socket, which raft tolerates.
+    /// With groups or the dialect of raft-rs, the leader waits instead.
     ///
     /// While its `msgapp` stream is closed, etcd sends appends on the `message` stream. Those are dropped after
     /// `Pending`, and [`Event::Dropped`] reports them.

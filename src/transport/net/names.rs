@@ -210,18 +210,19 @@ impl Name {
 
     /// Tries all addresses. Each dial starts a little later than the one before.
     ///
-    /// While a dial hangs, an address that has refused is tried again. The peer may be restarting there.
+    /// While the first dial of an address hangs, one that has refused is tried again. The peer may be restarting there.
     async fn try_addresses<F: Future<Output = io::Result<BoxSocket>>>(
         &self,
         dial: &impl Fn(SocketAddr) -> F,
     ) -> io::Result<(BoxSocket, SocketAddr)> {
         let mut waiting = self.addresses_to_try().into_iter().peekable();
-        let mut refused = VecDeque::new();
+        let (mut refused, mut unfinished) = (VecDeque::new(), Vec::from_iter(waiting.clone()));
         let mut error = io::Error::new(ErrorKind::NotFound, "the host name has no address");
         let (mut running, mut head_start) = (Vec::new(), pin!(sleep(ADDRESS_HEAD_START)));
         poll_fn(|cx| {
             loop {
-                let may_retry = !running.is_empty() && !refused.is_empty();
+                // Otherwise two addresses that refuse slowly would keep each other going.
+                let may_retry = !unfinished.is_empty() && !refused.is_empty();
                 let is_due = (waiting.peek().is_some() || may_retry)
                     && (running.is_empty() || head_start.as_mut().poll(cx).is_ready());
                 let next = || waiting.next().map(|it| it.0).or_else(|| refused.pop_front());
@@ -245,6 +246,7 @@ impl Name {
                     };
                 };
                 let (address, _) = running.remove(at);
+                unfinished.retain(|it| it.0 != address);
                 let last = match dialed {
                     Ok(socket) => {
                         let slower = running.iter().take(at).map(|it| &it.0);
@@ -290,5 +292,23 @@ impl Running {
             state.running.retain(|other| other > began);
             (state.answer, state.answers) = (Some((*began, found.err())), state.answers + 1);
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_dial_ends_if_all_addresses_refuse_slowly() {
+        let addresses = [1, 2].map(|host| SocketAddr::from(([10, 0, 0, host], 1)));
+        let resolve = || Some(Box::pin(async move { Ok(addresses.to_vec()) }) as ResolveFuture);
+        let refuse = async |_| {
+            sleep(ADDRESS_HEAD_START * 6 / 5).await;
+            Err(ErrorKind::ConnectionRefused.into())
+        };
+        let name = Names::default().of(&PeerUrl::verbatim("http://a:1"));
+        let dialed = timeout(Duration::from_secs(1), name.connect(resolve, refuse)).await;
+        assert_eq!(dialed.unwrap().err().unwrap().kind(), ErrorKind::ConnectionRefused);
     }
 }

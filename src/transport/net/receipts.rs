@@ -48,6 +48,8 @@ impl From<StreamKind> for Flow {
 #[derive(Debug, Default)]
 pub(crate) struct Receipts {
     read_bytes: [AtomicU64; FLOWS],
+    /// How often each reader has found that the application takes no more.
+    waits: [AtomicU64; FLOWS],
     confirmed: Mutex<Confirmed>,
 }
 
@@ -80,6 +82,17 @@ impl Receipts {
     pub(crate) fn append_bytes(&self) -> u64 {
         let bytes = |flow: Flow| self.read_bytes[flow as usize].load(Relaxed);
         bytes(Flow::Appends).wrapping_add(bytes(Flow::Posted))
+    }
+
+    /// Returns a number that changes whenever bytes arrive on a stream.
+    pub(crate) fn stream_bytes(&self) -> u64 {
+        let bytes = |flow: Flow| self.read_bytes[flow as usize].load(Relaxed);
+        bytes(Flow::Appends).wrapping_add(bytes(Flow::Messages))
+    }
+
+    /// Records that a reader waits for the application. The next receipt reports that as progress.
+    pub(crate) fn wait(&self, flow: Flow) {
+        self.waits[flow as usize].fetch_add(1, Relaxed);
     }
 
     /// Records that a stream of appends to the peer has opened.
@@ -121,21 +134,27 @@ pub(crate) struct Issuer {
     /// How many of the flows it reports.
     flows: usize,
     read_bytes: [u64; FLOWS],
+    waits: [u64; FLOWS],
 }
 
 impl Issuer {
     /// Returns an issuer for all flows, or for the appends only.
     pub(crate) fn new(receipts: &Receipts, has_all_flows: bool) -> Self {
         let read_bytes = receipts.read_bytes.each_ref().map(|it| it.load(Relaxed));
-        Self { flows: if has_all_flows { FLOWS } else { 1 }, read_bytes }
+        let waits = receipts.waits.each_ref().map(|it| it.load(Relaxed));
+        Self { flows: if has_all_flows { FLOWS } else { 1 }, read_bytes, waits }
     }
 
     /// Returns the receipt for the time since the last call, if there was progress.
     pub(crate) fn next(&mut self, receipts: &Receipts) -> Option<Head> {
         let now = receipts.read_bytes.each_ref().map(|it| it.load(Relaxed));
         let before = std::mem::replace(&mut self.read_bytes, now);
-        let has_progressed =
-            |it: &usize| now[*it].saturating_sub(before[*it]) >= PROGRESS_BYTES_MIN;
+        let waits = receipts.waits.each_ref().map(|it| it.load(Relaxed));
+        let waits_before = std::mem::replace(&mut self.waits, waits);
+        let has_progressed = |&it: &usize| {
+            now[it].saturating_sub(before[it]) >= PROGRESS_BYTES_MIN
+                || waits[it] != waits_before[it]
+        };
         let commit = (0..self.flows).filter(has_progressed).map(|flow| 1 << flow).sum();
         let index = now[Flow::Appends as usize];
         (commit != 0).then_some(Head { commit, index, ..Head::link_heartbeat() })

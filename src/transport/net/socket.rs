@@ -371,6 +371,15 @@ pub(crate) async fn write_all(socket: &mut BoxSocket, bytes: &[u8]) -> io::Resul
 mod tests {
     use super::*;
 
+    /// Without this, the transport would limit the lookup by `Timeouts::connect`, and could not pass over an address.
+    #[tokio::test]
+    async fn the_default_dialer_leaves_the_choice_of_an_address_to_the_transport() {
+        let dialer = TcpDial::new(SocketOptions::default(), Duration::from_secs(2));
+        let found =
+            dialer.resolve(&PeerUrl::verbatim("http://localhost:7")).unwrap().await.unwrap();
+        assert!(!found.is_empty() && found.iter().all(|it| it.ip().is_loopback()), "{found:?}");
+    }
+
     #[tokio::test]
     async fn a_grown_buffer_is_larger_and_one_byte_still_wakes_the_reader() {
         use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -47,7 +47,7 @@ pub enum ConnectionError {
     Unsupported(StreamKind),
     /// 404: the peer does not know this member, or does not know it yet.
     UnknownMember,
-    /// 410 or 403 from a member of this cluster: this member was removed from the cluster for good.
+    /// 410 or 403 from a member of this cluster: this member was removed from the cluster. With an adapter, a new membership can undo that.
     Removed,
     /// One of the two members is older than the other accepts.
     IncompatibleVersion,

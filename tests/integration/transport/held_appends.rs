@@ -17,6 +17,18 @@ async fn heartbeats_pass_the_appends_that_the_handler_holds_back() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn in_an_own_dialect_the_leader_waits_as_long_as_the_handler() {
+    let [one, two] = pair_with(&Network::default(), |it| it.has_groups = true).await;
+    two.recorder.pause();
+    one.send_appends(0..100);
+    sleep(ms(60_000)).await;
+    two.recorder.resume();
+    sleep(ms(100)).await;
+    assert_eq!(one.recorder.events("to 2 ended"), [""; 0]);
+    assert_eq!(two.recorder.messages().len(), 100);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_append_on_the_message_stream_is_dropped_and_reported() {
     let one = Member::with_peer();
     let mut stream = one.open(MESSAGE).await;

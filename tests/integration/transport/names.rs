@@ -170,21 +170,27 @@ async fn a_successor_need_not_wait_until_the_streams_of_a_dead_host_time_out() {
 
 #[tokio::test(start_paused = true)]
 async fn a_successor_gets_answers_before_its_name_follows_but_only_if_the_old_host_is_dead() {
-    for is_dead in [true, false] {
+    for (drops_dials, is_dead) in [(true, true), (true, false), (false, false)] {
         let (names, of_old, of_new) = (Names::default(), Network::default(), Network::default());
         names.set(&[1], 1);
         let (one, old) = (names.start_one(&[&of_old, &of_new]), names.start(2, 1, &of_old));
         sleep(ms(2000)).await;
-        if is_dead {
+        if drops_dials {
             names.plug(1, Endpoint::NeverConnects);
+        }
+        if is_dead {
             names.network.blackhole();
             of_old.blackhole();
         }
         let new = names.start(2, 2, &of_new);
-        sleep(ms(1500)).await;
+        for _ in 0..10 {
+            old.send_errors(&[control(MessageType::HEARTBEAT_RESP, 2, 1, 0)]);
+            sleep(ms(50)).await;
+        }
         one.send_and_settle(&[heartbeat(1)]).await;
         let counts = [&new, &old].map(|it| it.recorder.messages().len());
         assert_eq!(counts, if is_dead { [1, 0] } else { [0, 1] });
+        assert_eq!(old.recorder.events("from 1 ended"), [""; 0]);
     }
 }
 

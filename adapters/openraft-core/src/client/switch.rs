@@ -27,7 +27,7 @@ impl<N: Send + 'static> Switch<N> {
     ///
     /// Each vote has a new client. So a slow factory must not use up the time of the request.
     pub async fn prepare<R: Release>(&mut self, target: &Target<R>) {
-        if target.link.host.is_old_peer(target.member) {
+        if target.link.host.is_presumed_old(target.member) {
             // The first request tries again, and reports the error.
             let _ = self.change(target).await;
         }
@@ -40,7 +40,7 @@ impl<N: Send + 'static> Switch<N> {
         within: Duration,
     ) -> Result<Option<&mut N>, Fault<R::Id>> {
         target.check()?;
-        let is_old = target.link.host.transport.is_old_peer(target.member);
+        let is_old = target.link.host.transport.is_presumed_old(target.member);
         if is_old != Some(self.old.is_some()) || !self.creating.is_empty() {
             // The box keeps the future of each request small.
             let changed = Box::pin(timeout(within, self.change(target))).await;
@@ -51,7 +51,7 @@ impl<N: Send + 'static> Switch<N> {
 
     async fn change<R: Release>(&mut self, target: &Target<R>) -> Result<(), Fault<R::Id>> {
         let host = &target.link.host;
-        if host.transport.old_peer_changed(target.member, None).await != Some(true) {
+        if host.transport.presumption_changed(target.member, None).await != Some(true) {
             (self.creating, self.old) = (JoinSet::new(), None);
             return Ok(());
         }
@@ -80,7 +80,7 @@ impl<R: Release> Target<R> {
         let (transport, member) = (self.link.host.transport.clone(), self.member);
         let node = self.node.clone();
         async move {
-            transport.old_peer_changed(member, Some(was_old)).await;
+            transport.presumption_changed(member, Some(was_old)).await;
             let network = if was_old { "the old network" } else { "raftwire" };
             Fault::Broken(format!("node {node}: it has left {network}"))
         }

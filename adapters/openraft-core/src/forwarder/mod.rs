@@ -361,7 +361,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
             |kind: &CallErrorKind, may_have_run| Error::of_call(leader, kind, may_have_run);
         let passing = |reason| Failure::Passing(Error::unavailable(leader, reason));
         let route = self.shared.link.reach_leader(leader).map_err(passing)?;
-        if host.is_old_peer(route.host) {
+        if host.is_presumed_old(route.host) {
             return Err(Failure::Final(Error::old_peer(leader)));
         }
         let name = if is_write { WRITE } else { READ };

@@ -136,6 +136,12 @@ impl Host {
         self.transport.is_old_peer(member) == Some(true) && self.transport.peer(member).is_some()
     }
 
+    /// Also returns true while the first lookup of `member` is slow.
+    pub(crate) fn is_presumed_old(&self, member: MemberId) -> bool {
+        self.transport.is_presumed_old(member) == Some(true)
+            && self.transport.peer(member).is_some()
+    }
+
     /// Returns whether a call was not sent because its node is old.
     pub(crate) fn has_met_old_peer(&self, error: &CallError) -> bool {
         matches!(error.kind, CallErrorKind::Connection(_))

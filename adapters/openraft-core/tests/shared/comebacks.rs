@@ -1,11 +1,12 @@
 //! Nodes that restart, leave and return, with openraft's default settings.
 
 use super::cluster::Node;
-use super::simulated::{MS, cluster, distant, host, start};
-use crate::adapter::{GroupId, Serde};
+use super::simulated::{MS, cluster, distant, host, join, start};
+use crate::adapter::{ClusterId, GroupId, Host, HostConfig, Serde};
 use crate::store::Store;
 use openraft::{ChangeMembers, Config};
 use raftwire::transport::QueueLimits;
+use raftwire_testkit::links::Links;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
@@ -23,6 +24,18 @@ async fn the_restart_of_a_follower_causes_no_election() {
         sleep(1000 * MS).await;
         assert_eq!(nodes[2].term().await, term, "{round}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_voter_that_never_stands_and_cannot_dial_still_votes() {
+    let links = distant(2 * MS);
+    // The links do not know this host, so nobody can dial it.
+    let settings = HostConfig::new(&1, ClusterId(7)).address(Links::address(1));
+    let host = Host::unbound(settings.transport(|it| links.configure(it))).unwrap();
+    let candidate = join(&host, 0, 1, Config::default()).await;
+    let voter = start(&links, 2, Config { enable_elect: false, ..Config::default() }).await;
+    candidate.found_up_to(2).await;
+    voter.applied(candidate.write("shape", "round").await).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -214,9 +214,18 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             Ok(Delivered::NotReady) => {
                 // The read timeout is for a silent peer, not for a busy handler.
                 self.timeout.excuse(cx);
+                self.excuse_writer();
                 Poll::Pending
             }
             Err(error) => Poll::Ready(error),
+        }
+    }
+
+    /// Tells the peer that its bytes wait for the application. In etcd's dialects the peer times out, as etcd does.
+    #[cold]
+    fn excuse_writer(&self) {
+        if self.context.identity.dialect.is_some() {
+            self.peer.receipts.wait(self.kind.into());
         }
     }
 
@@ -263,6 +272,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             Ok(Space::Decode) => return Poll::Ready(Ok(Delivered::Nothing)),
             Ok(Space::Wait { .. }) => {
                 self.timeout.progress_at(now);
+                self.excuse_writer();
                 self.memory_retry = Some(Box::pin(sleep(MEMORY_RETRY)));
                 return Poll::Ready(Ok(Delivered::Nothing));
             }

@@ -25,7 +25,7 @@
 //! Three rules connect the parts:
 //!
 //! - The peer is the process at the address that the embedder has named. An earlier process cannot take over its streams.
-//! - A sign of life ends the pauses between dials.
+//! - A sign of life ends the pauses between dials. `pauses.rs` limits how often.
 //! - While a stream is open, a failed dial does not make the member inactive, or mark it as running the old network.
 
 mod addresses;
@@ -214,6 +214,12 @@ impl Contact {
         self.effects.has_new_verdict |= self.verdict.record(finding, now);
     }
 
+    /// Records that the first lookup of the peer's name is slow.
+    pub(crate) fn lookup_is_slow(&mut self) {
+        self.verdict.has_slow_lookup = true;
+        self.effects.has_new_verdict = true;
+    }
+
     /// Records that the peer has accepted a request.
     pub(crate) fn responded(&mut self, now: Instant) {
         self.active_since.get_or_insert(now);
@@ -325,6 +331,9 @@ impl Contact {
             return Membership::Moved;
         }
         let rival = claim.process.filter(|_| claim.process != self.process());
+        if rival != claim.process {
+            self.occupant.refute_rivals();
+        }
         let is_alive = !rival.is_some_and(|rival| self.occupant.yields_to(rival));
         let is_connected = is_alive && self.has_reader(|reader| self.addresses.has_address(reader));
         let answers = is_alive && self.count(Role::Dialed) > 0;
@@ -482,6 +491,11 @@ impl Contact {
     /// Whether the peer runs the old network. `None` before the first finding.
     pub(crate) const fn is_old(&self) -> Option<bool> {
         self.verdict.is_old
+    }
+
+    /// Does what [`is_old`](Self::is_old) does, but takes a peer for old while its first lookup is slow.
+    pub(crate) fn is_presumed_old(&self) -> Option<bool> {
+        self.is_old().or(self.verdict.has_slow_lookup.then_some(true))
     }
 
     /// Returns since when this member can reach the peer, and how often it has lost it.

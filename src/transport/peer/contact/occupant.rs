@@ -36,7 +36,7 @@ pub(super) struct Occupant {
     pub(super) is_doubted: bool,
     /// A check of the address has waited in vain, so the streams of `process` may only look open.
     pub(super) is_mute: bool,
-    /// The other processes that have asked for streams, newest first, and whether the address has answered since.
+    /// The other processes that have asked for streams, newest first, and whether the occupant has shown life since.
     rivals: Vec<(Process, bool)>,
     /// When a request of a replaced process last caused a check of the address.
     last_rare_doubt: Option<Instant>,
@@ -46,8 +46,7 @@ impl Occupant {
     /// Returns whether another process has answered before.
     pub(super) fn found(&mut self, url: &PeerUrl, process: Option<Process>) -> bool {
         let before = std::mem::replace(&mut self.process, process);
-        self.is_mute = false;
-        self.rivals.iter_mut().for_each(|(_, is_refuted)| *is_refuted = true);
+        self.refute_rivals();
         let last_url = self.url.replace(url.clone());
         self.superseded.retain(|it| Some(*it) != process);
         if before == process {
@@ -59,6 +58,12 @@ impl Occupant {
             self.superseded.truncate(SUPERSEDED_MAX);
         }
         true
+    }
+
+    /// Records that the occupant is alive.
+    pub(super) fn refute_rivals(&mut self) {
+        self.is_mute = false;
+        self.rivals.iter_mut().for_each(|(_, is_refuted)| *is_refuted = true);
     }
 
     /// Records that `rival` asks for a stream. Returns whether it may be the successor of an occupant that is dead.

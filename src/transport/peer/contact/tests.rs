@@ -95,25 +95,21 @@ fn a_mute_address_admits_only_a_process_that_no_check_has_refuted() {
     }
     contact.found_nobody();
     assert_eq!(
-        [&occupant, &refuted, &new].map(|it| contact.admit(it, true, now)),
-        [Membership::Peer, Membership::Moved, Membership::Peer]
+        [&refuted, &new, &occupant, &new].map(|it| contact.admit(it, true, now)),
+        [Membership::Moved, Membership::Peer, Membership::Peer, Membership::Moved]
     );
 }
 
 #[test]
 fn a_slow_first_lookup_counts_as_the_old_network_until_its_dial_ends() {
-    use Finding::{Nothing, Other, Raftwire, SlowLookup};
-    for (findings, is_old) in [
-        (&[SlowLookup, SlowLookup][..], true),
-        (&[SlowLookup, Raftwire], false),
-        (&[SlowLookup, Nothing], false),
-        (&[SlowLookup, Other, Nothing], true),
-        (&[Raftwire, SlowLookup], false),
-        (&[Other, SlowLookup, Nothing], true),
-    ] {
+    for (finding, is_old) in
+        [(Finding::Raftwire, false), (Finding::Nothing, false), (Finding::Other, true)]
+    {
         let (mut contact, now) = contact(&[1]);
-        findings.iter().for_each(|it| contact.judge(*it, now));
-        assert_eq!(contact.is_old(), Some(is_old), "{findings:?}");
+        contact.lookup_is_slow();
+        assert_eq!((contact.is_old(), contact.is_presumed_old()), (None, Some(true)));
+        contact.judge(finding, now);
+        assert_eq!([contact.is_old(), contact.is_presumed_old()], [Some(is_old); 2]);
     }
 }
 

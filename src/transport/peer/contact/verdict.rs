@@ -14,8 +14,7 @@ const MUTE_MIN: Duration = Duration::from_millis(250);
 #[derive(Debug, Default)]
 pub(super) struct Verdict {
     pub(super) is_old: Option<bool>,
-    /// Whether no dial has confirmed `is_old`.
-    is_guess: bool,
+    pub(super) has_slow_lookup: bool,
     mute_since: Option<Instant>,
 }
 
@@ -29,11 +28,8 @@ impl Verdict {
             Finding::Other => Some(true),
             Finding::Mute if self.mute_since.is_some_and(|it| now - it >= MUTE_MIN) => Some(true),
             Finding::Mute => before,
-            Finding::SlowLookup => before.or(Some(true)),
-            Finding::Nothing if self.is_guess => Some(false),
             Finding::Nothing => before.or(Some(false)),
         };
-        self.is_guess = finding == Finding::SlowLookup && (self.is_guess || before.is_none());
         self.is_old != before
     }
 }
@@ -47,8 +43,6 @@ pub(crate) enum Finding {
     Other,
     /// A server has accepted the connection, and has closed it without an answer.
     Mute,
-    /// The first lookup of the peer's name is slow. The old network needs a lookup of its own, so it must not wait for this one.
-    SlowLookup,
     /// The dial tells nothing about the peer.
     Nothing,
 }
