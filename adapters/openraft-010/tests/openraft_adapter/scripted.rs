@@ -122,9 +122,31 @@ async fn a_lost_answer_ends_the_stream() {
     assert!(matches!(results.collect::<Vec<_>>().await[..], [Err(RPCError::Network(_))]));
 }
 
+/// Returns a client whose last request the follower has accepted.
+async fn connect_and_match() -> (Client<Types, Bytes>, Follower) {
+    let (mut client, mut follower) = connect().await;
+    let mut results =
+        client.stream_append(stream::iter([append(4)]), within(60_000)).await.unwrap();
+    assert!(results.next().now_or_never().is_none());
+    let request = follower.requests.recv().await.unwrap();
+    follower.acknowledge(&request, 1);
+    assert_eq!(results.collect::<Vec<_>>().await, [Ok(Ok(Some(log_id(4))))]);
+    (client, follower)
+}
+
+#[tokio::test]
+async fn a_new_follower_is_asked_before_it_gets_a_large_entry() {
+    let (mut client, mut follower) = connect().await;
+    let mut request = append(5);
+    request.entries[0].payload = EntryPayload::Normal(Bytes::from(vec![7; 1 << 20]).into());
+    let mut results = client.stream_append(stream::iter([request]), within(60_000)).await.unwrap();
+    assert!(results.next().now_or_never().is_none());
+    assert_eq!(follower.requests.recv().await.unwrap().entries.len(), 0);
+}
+
 #[tokio::test]
 async fn a_new_stream_sends_one_large_request_before_an_answer() {
-    let (mut client, mut follower) = connect().await;
+    let (mut client, mut follower) = connect_and_match().await;
     let large = |index| {
         let mut request = append(index);
         request.entries[0].payload = EntryPayload::Normal(Bytes::from(vec![7; 1 << 20]).into());
@@ -145,7 +167,7 @@ async fn a_new_stream_sends_one_large_request_before_an_answer() {
 
 #[tokio::test]
 async fn an_error_follows_the_progress_of_a_divided_request() {
-    let (mut client, mut follower) = connect().await;
+    let (mut client, mut follower) = connect_and_match().await;
     let mut request = append(5);
     request.entries[0].payload = EntryPayload::Normal(Bytes::from(vec![7; 1 << 20]).into());
     request.entries.extend(append(6).entries);

@@ -29,7 +29,8 @@ async fn the_restart_of_a_follower_causes_no_election() {
 #[tokio::test(start_paused = true)]
 async fn a_voter_that_never_stands_and_cannot_dial_still_votes() {
     let links = distant(2 * MS);
-    // The links do not know this host, so nobody can dial it.
+    // The candidate's address leads to a host that has stopped, so nobody can dial it.
+    host(&links, 1, QueueLimits::default()).stop().await;
     let settings = HostConfig::new(&1, ClusterId(7)).address(Links::address(1));
     let host = Host::unbound(settings.transport(|it| links.configure(it))).unwrap();
     let candidate = join(&host, 0, 1, Config::default()).await;
