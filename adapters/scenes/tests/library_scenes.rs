@@ -74,3 +74,8 @@ fn a_node_that_has_moved_forwards_writes_before_its_name_follows() {
 fn a_cut_loses_no_more_proposals_of_raft_rs_than_on_tonic() {
     scenes(&["11034"]);
 }
+
+#[test]
+fn a_restarted_leader_does_not_wait_for_answers_that_went_to_its_dead_process() {
+    scenes(&["41999"]);
+}

@@ -3,9 +3,11 @@
 use super::groups::{Groups, no_replica};
 use crate::wire;
 use raftwire::raftpb::Message;
-use raftwire::transport::{Direction, Event, MessageHandler, StreamKind, Transport};
+use raftwire::transport::{
+    ConnectionError, Direction, Event, MessageHandler, StreamKind, Transport,
+};
 use raftwire::{GroupId, MemberId};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
@@ -15,16 +17,26 @@ pub(crate) struct Fallback {
     transport: Transport<Message>,
     /// The last error of the requests to each peer. It is removed when a stream opens.
     errors: Mutex<HashMap<MemberId, String>>,
+    /// The peers that have refused a stream, because they still had one with an earlier process of this node.
+    mistaken: Mutex<HashSet<MemberId>>,
     groups: Arc<Groups>,
 }
 
 impl Fallback {
     pub(crate) fn new(transport: Transport<Message>, groups: Arc<Groups>) -> Self {
-        Self { transport, errors: Mutex::default(), groups }
+        Self { transport, errors: Mutex::default(), mistaken: Mutex::default(), groups }
     }
 
     fn errors(&self) -> MutexGuard<'_, HashMap<MemberId, String>> {
         self.errors.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn mistaken(&self) -> MutexGuard<'_, HashSet<MemberId>> {
+        self.mistaken.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn interrupt_appends(&self, peer: MemberId) {
+        self.groups.all().values().for_each(|group| group.calls.interrupt(peer));
     }
 
     /// Returns `what` has happened, with the last error of the connection to `peer`.
@@ -62,7 +74,19 @@ impl MessageHandler<Message> for Fallback {
                 errors.retain(|known, _| self.transport.peer(*known).is_some());
                 errors.insert(*peer, error.to_string());
             }
-            Event::Opened { peer, .. } => drop(self.errors().remove(peer)),
+            Event::Failed { peer, error: ConnectionError::Status(409, _), .. } => {
+                let mut mistaken = self.mistaken();
+                mistaken.retain(|known| self.transport.peer(*known).is_some());
+                mistaken.insert(*peer);
+            }
+            Event::Opened { peer, kind, direction, .. } => {
+                self.errors().remove(peer);
+                // Until now, that peer has sent its answers to the earlier process.
+                let has_answers = (*kind, *direction) == (StreamKind::Message, Direction::Incoming);
+                if has_answers && self.mistaken().remove(peer) {
+                    self.interrupt_appends(*peer);
+                }
+            }
             // These streams carry appends and their answers. The router passes `Ended` to no group.
             Event::Ended {
                 peer, kind: StreamKind::MsgApp, direction: Direction::Outgoing, ..
@@ -72,9 +96,7 @@ impl MessageHandler<Message> for Fallback {
                 kind: StreamKind::Message,
                 direction: Direction::Incoming,
                 ..
-            } => {
-                self.groups.all().values().for_each(|group| group.calls.interrupt(*peer));
-            }
+            } => self.interrupt_appends(*peer),
             _ => {}
         }
     }
