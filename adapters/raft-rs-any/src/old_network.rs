@@ -3,9 +3,10 @@
 //! The transport finds out what a peer speaks. Messages wait here until its first dial has ended. Otherwise the first
 //! request for a vote would be lost, and the election would take another timeout.
 
+use crate::message::Fields;
 use crate::{Network, RaftCrate, WireMessage};
 use raftwire::MemberId;
-use raftwire::raftpb::RaftMessage;
+use raftwire::raftpb::{Head, MessageType, RaftMessage};
 use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -22,6 +23,8 @@ pub(crate) struct OldNetwork<R: RaftCrate> {
     send: Box<dyn Fn(R::Message) + Send + Sync>,
     /// Each entry has a task that empties and removes it.
     waiting: Mutex<BTreeMap<MemberId, Waiting>>,
+    /// This node's last answer to a heartbeat, if it took the old network.
+    old_answer: Mutex<Option<Head>>,
 }
 
 #[derive(Default)]
@@ -32,7 +35,7 @@ struct Waiting {
 
 impl<R: RaftCrate> OldNetwork<R> {
     pub(crate) fn new(send: impl Fn(R::Message) + Send + Sync + 'static) -> Self {
-        Self { send: Box::new(send), waiting: Mutex::default() }
+        Self { send: Box::new(send), waiting: Mutex::default(), old_answer: Mutex::default() }
     }
 
     /// Returns the message if the caller is to send it with raftwire.
@@ -46,6 +49,7 @@ impl<R: RaftCrate> OldNetwork<R> {
         // The transport goes on dialing only peers. A remote would keep its first verdict for ever.
         let is_known = is_old == Some(false) || network.transport().adopt_remote(host).is_ok();
         let is_dialing = is_known && is_old.is_none();
+        self.depose_old_leader(R::head(&message), is_old == Some(true));
         let mut waiting = self.waiting();
         let has_task = waiting.contains_key(&host);
         if is_dialing || has_task {
@@ -65,6 +69,25 @@ impl<R: RaftCrate> OldNetwork<R> {
             return Some(message);
         }
         None
+    }
+
+    /// Tells a leader on the old network when a candidate on raftwire has taken this node from it.
+    ///
+    /// The candidate may reach that leader seconds later than this node. By default raft-rs ignores the leader meanwhile,
+    /// which then takes writes that it cannot commit. With `check_quorum`, raft-rs sends the same message.
+    fn depose_old_leader(&self, sent: Head, is_old: bool) {
+        let old_answer = || self.old_answer.lock().unwrap_or_else(PoisonError::into_inner);
+        let answer = match sent.message_type {
+            MessageType::HEARTBEAT_RESP => return *old_answer() = is_old.then_some(sent),
+            MessageType::VOTE_RESP => old_answer().take_if(|it| it.term < sent.term),
+            _ => return,
+        };
+        if let Some(Head { to, from, .. }) = answer.filter(|it| !is_old && it.to != sent.to) {
+            let (message_type, term) = (MessageType::APP_RESP, sent.term);
+            let head = Head { message_type, to, from, term, ..Head::default() };
+            let fields = Fields { head, ..Fields::default() };
+            (self.send)(R::from_wire(WireMessage::join(fields, std::iter::empty())));
+        }
     }
 
     async fn send_after_dial(self: Arc<Self>, network: Network<R>, host: MemberId) {

@@ -3,7 +3,10 @@
 use crate::cluster::Host;
 use crate::{Build, message};
 use raft::eraftpb::Message;
-use raft::eraftpb::MessageType::{MsgHeartbeat, MsgRequestVote, MsgSnapshot};
+use raft::eraftpb::MessageType::{
+    MsgAppendResponse, MsgHeartbeat, MsgHeartbeatResponse, MsgRequestVote, MsgRequestVoteResponse,
+    MsgSnapshot,
+};
 use raftwire::transport::{Secret, TransportConfig};
 use raftwire_raft_rs_any::{Input, MemberId};
 use raftwire_testkit::authority::Authority;
@@ -65,6 +68,21 @@ async fn follows_a_peer_to_raftwire_and_back() {
     peer.network.transport().stop().await;
     let _server = old_server(&listener);
     until(|| old.try_recv().inspect_err(|_| beat()).ok()).await;
+}
+
+#[tokio::test]
+async fn a_leader_on_the_old_network_learns_of_a_term_that_has_come_by_raftwire() {
+    let (host, old, listener) = start(|_| ());
+    let _server = old_server(&listener);
+    let candidate = Host::<Build>::start(3, |_| ());
+    host.network.set_peer(3, &candidate.url).unwrap();
+    let is_old = |peer| host.network.transport().is_old_peer(MemberId(peer));
+    until(|| ([2, 3].map(is_old) == [Some(true), Some(false)]).then_some(())).await;
+    let refusal = |term| Message { term, reject: true, ..message(MsgRequestVoteResponse, 1, 3) };
+    host.network.send([message(MsgHeartbeatResponse, 1, 2)]);
+    host.network.send([refusal(1), refusal(2), refusal(3)]);
+    let sent: Vec<_> = old.try_iter().map(|it| (it.msg_type, it.to, it.term)).collect();
+    assert_eq!(sent, [(MsgHeartbeatResponse, 2, 1), (MsgAppendResponse, 2, 2)]);
 }
 
 #[tokio::test]
