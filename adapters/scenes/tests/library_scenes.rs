@@ -79,3 +79,8 @@ fn a_cut_loses_no_more_proposals_of_raft_rs_than_on_tonic() {
 fn a_restarted_leader_does_not_wait_for_answers_that_went_to_its_dead_process() {
     scenes(&["41999"]);
 }
+
+#[test]
+fn answers_on_an_open_stream_do_not_wait_behind_a_slow_lookup() {
+    scenes(&["42038"]);
+}

@@ -175,6 +175,11 @@ impl<M: TransportMessage> PipelineWriter<M> {
             let Redial { wait_min, wait_max } = self.context.config.redial;
             let hangs = async {
                 sleep(wait_min / 2).await;
+                // The requests have not begun, and a probe would wait for the same lookup.
+                let url = peer.contact().url();
+                if url.is_some_and(|url| self.context.dialer.names.awaits_first_lookup(&url)) {
+                    return;
+                }
                 // A request on a new connection takes longer than one that has begun earlier, unless that one hangs.
                 let round_trip = peer.probes.stats().round_trip;
                 // If the round trip is unknown and the peer is a new process, wait only briefly.
