@@ -51,6 +51,7 @@ impl World {
             }
             Event::Move { who, loses_power, late_ms } => {
                 let id = self.find(who);
+                self.expect_search(id);
                 let disks = self.stop(id, loses_power);
                 self.pass(500);
                 self.place(id);
@@ -113,11 +114,16 @@ impl World {
         self.catch_up()
     }
 
-    fn restart(&mut self, id: u64, down_ms: u64, loses_power: bool) {
-        // A new leader of openraft searches the log of each follower, and sends entries or a snapshot again meanwhile.
+    /// Call this before a node stops. A new leader of openraft searches the log of each follower, and sends entries or a
+    /// snapshot again meanwhile.
+    fn expect_search(&mut self, id: u64) {
         if self.scene.raft != Raft::RaftRs && id == self.find(Who::Leader) {
             self.needed_bytes += self.whole_state_bytes();
         }
+    }
+
+    fn restart(&mut self, id: u64, down_ms: u64, loses_power: bool) {
+        self.expect_search(id);
         let disks = self.stop(id, loses_power);
         self.pass_about(down_ms);
         self.start(id, &disks);
