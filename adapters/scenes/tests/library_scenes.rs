@@ -84,3 +84,8 @@ fn a_restarted_leader_does_not_wait_for_answers_that_went_to_its_dead_process() 
 fn answers_on_an_open_stream_do_not_wait_behind_a_slow_lookup() {
     scenes(&["42038"]);
 }
+
+#[test]
+fn a_stream_takes_over_many_small_appends_that_were_posted() {
+    scenes(&["46275"]);
+}

@@ -2,6 +2,7 @@
 //!
 //! - A lookup has its own task, so a slow answer is not lost with the dial that has asked for it.
 //! - While a lookup is slow, a dial tries the addresses of the last one. It also asks again, because a query may be lost.
+//! - A dial that hangs starts again if the name has moved away from its address.
 //! - An address at which the peer was not found is tried last.
 
 use super::first::{First, first};
@@ -36,6 +37,9 @@ const LOOKUPS_MAX: usize = 4;
 
 /// The time limit of a lookup, for a resolver that hangs. glibc's resolver gives up after 30 s with three servers.
 const LOOKUP_MAX: Duration = Duration::from_secs(60);
+
+/// How often a dial that hangs looks its name up again. The kernel of a frozen process accepts, and its handshake hangs.
+const RECHECK_PERIOD: Duration = Duration::from_secs(3);
 
 /// How long a dial waits for one address before it also tries the next. RFC 8305 has the same delay.
 const ADDRESS_HEAD_START: Duration = Duration::from_millis(250);
@@ -135,6 +139,36 @@ impl Name {
 
     /// Connects to one of the addresses that `resolve` finds. Returns that address too.
     pub(crate) async fn connect<F: Future<Output = io::Result<BoxSocket>>>(
+        &self,
+        resolve: impl Fn() -> Option<ResolveFuture>,
+        dial: impl Fn(SocketAddr) -> F,
+    ) -> io::Result<(BoxSocket, SocketAddr)> {
+        loop {
+            let tried = Mutex::new(Vec::new());
+            let tried = || tried.lock().unwrap_or_else(PoisonError::into_inner);
+            let dial = |address| {
+                tried().push(address);
+                dial(address)
+            };
+            let moved = async {
+                loop {
+                    sleep(RECHECK_PERIOD).await;
+                    let has_tried = !tried().is_empty();
+                    if has_tried
+                        && self.next_answer(&resolve).await.is_ok()
+                        && !self.addresses().iter().any(|it| tried().contains(it))
+                    {
+                        return;
+                    }
+                }
+            };
+            if let First::Left(dialed) = first(self.connect_once(&resolve, dial), moved).await {
+                return dialed;
+            }
+        }
+    }
+
+    async fn connect_once<F: Future<Output = io::Result<BoxSocket>>>(
         &self,
         resolve: impl Fn() -> Option<ResolveFuture>,
         dial: impl Fn(SocketAddr) -> F,
@@ -310,5 +344,21 @@ mod tests {
         let name = Names::default().of(&PeerUrl::verbatim("http://a:1"));
         let dialed = timeout(Duration::from_secs(1), name.connect(resolve, refuse)).await;
         assert_eq!(dialed.unwrap().err().unwrap().kind(), ErrorKind::ConnectionRefused);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_dial_that_hangs_follows_its_name() {
+        let (start, address) = (Instant::now(), |host| SocketAddr::from(([10, 0, 0, host], 1)));
+        let resolve = || {
+            let found = address(if start.elapsed() < RECHECK_PERIOD * 3 / 2 { 1 } else { 2 });
+            Some(Box::pin(async move { Ok(vec![found]) }) as ResolveFuture)
+        };
+        let dial = async |to| match to == address(2) {
+            true => Ok(Box::new(tokio::io::duplex(1).0) as BoxSocket),
+            false => std::future::pending().await,
+        };
+        let name = Names::default().of(&PeerUrl::verbatim("http://a:1"));
+        let dialed = timeout(RECHECK_PERIOD * 5 / 2, name.connect(resolve, dial)).await;
+        assert_eq!(dialed.unwrap().unwrap().1, address(2));
     }
 }

@@ -36,8 +36,9 @@ const UNHEARD_REPEATS_MAX: u32 = 16;
 /// How many replicas of one peer are remembered. Groups end without notice. Forgetting a replica costs at most a copy.
 const REPLICAS_MAX: usize = 1 << 16;
 
-/// Once the stream opens, it takes over a backlog of posted appends with this many bytes.
+/// Once the stream opens, it takes over a backlog of posted appends with this many bytes or messages.
 const BACKLOG_BYTES_MIN: usize = 1 << 20;
+const BACKLOG_MESSAGES_MIN: usize = 16;
 
 /// The entries that were queued for the replicas on one peer.
 #[derive(Debug, Default)]
@@ -168,9 +169,10 @@ impl State {
     #[cold]
     fn restart(&mut self, way: Way, peer: &Peer) {
         let posted = peer.pipeline(PipelineLane::Append);
+        let backlog = posted.level();
         // The stream would overtake the backlog. The follower would reject its appends, and then get the backlog twice.
         if matches!((self.way, way), (Way::Pipeline(_), Way::Stream(_)))
-            && posted.level().bytes >= BACKLOG_BYTES_MIN
+            && (backlog.bytes >= BACKLOG_BYTES_MIN || backlog.messages >= BACKLOG_MESSAGES_MIN)
         {
             posted.end_moved();
         }

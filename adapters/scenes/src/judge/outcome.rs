@@ -25,7 +25,7 @@ pub(crate) struct Outcome {
     pub(crate) needed_bytes: u64,
     /// The data of the acknowledged writes.
     pub(crate) written_bytes: u64,
-    /// The snapshots that were installed.
+    /// The snapshots that were installed, or at least sent.
     pub(crate) snapshots: u64,
     pub(crate) duration_ms: u64,
     /// The new writes that a process has applied although the name of its node leads elsewhere.

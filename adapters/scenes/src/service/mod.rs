@@ -7,7 +7,7 @@ mod raft_rs;
 mod state;
 
 pub(crate) use port::tls;
-pub(crate) use state::{Command, Filler, SNAPSHOTS, Shared};
+pub(crate) use state::{Command, Filler, SENT_SNAPSHOTS, SNAPSHOTS, Shared};
 
 use crate::net::{Ip, PORT, Pid};
 use crate::scene::{Raft, Scene};

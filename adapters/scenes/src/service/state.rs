@@ -78,6 +78,8 @@ pub(crate) struct State {
 thread_local! {
     /// How many snapshots all nodes have installed.
     pub(crate) static SNAPSHOTS: Cell<u64> = const { Cell::new(0) };
+    /// How many snapshots of openraft 0.10 raftwire has sent. A follower that has caught up meanwhile installs none.
+    pub(crate) static SENT_SNAPSHOTS: Cell<u64> = const { Cell::new(0) };
 }
 
 /// A state that the scene can look at.

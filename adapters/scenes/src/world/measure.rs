@@ -4,7 +4,7 @@ use super::{Down, World};
 use crate::judge::{Calm, Group, Outcome, limits};
 use crate::net;
 use crate::scene::Scene;
-use crate::service::SNAPSHOTS;
+use crate::service::{SENT_SNAPSHOTS, SNAPSHOTS};
 use crate::trace::{PANICS, WARNINGS, trace};
 use rand::{SeedableRng, rngs::StdRng};
 
@@ -16,7 +16,7 @@ pub(crate) fn run(scene: Scene, on_raftwire: bool, luck: u64) -> Outcome {
     outcome.down = world.warm_up().err().map(|text| format!("at the start, {text}"));
     let (begin_ms, first_write, terms) = (world.now_ms, world.clients.writes.len(), world.terms());
     let (sent_bytes, tasks) = (net::with(|net| net.sent_bytes), world.tasks_per_pair());
-    let (snapshots, rounds) = (SNAPSHOTS.get(), world.rounds.len());
+    let (snapshots, sent, rounds) = (SNAPSHOTS.get(), SENT_SNAPSHOTS.get(), world.rounds.len());
     (world.catch_up_ms, world.needed_bytes) = (0, 0);
     net::with(|net| net.dials.clear());
     if outcome.down.is_none() {
@@ -35,7 +35,7 @@ pub(crate) fn run(scene: Scene, on_raftwire: bool, luck: u64) -> Outcome {
     outcome.failed_writes = world.clients.failed(first_write);
     outcome.longest_wait_ms = world.clients.longest_wait_ms(first_write, world.now_ms);
     outcome.groups = world.groups().map(|group| world.group(group)).collect();
-    outcome.snapshots = SNAPSHOTS.get() - snapshots;
+    outcome.snapshots = (SNAPSHOTS.get() - snapshots).max(SENT_SNAPSHOTS.get() - sent);
     let acknowledged = outcome.groups.iter().flat_map(|group| &group.acknowledged);
     let bytes = |number: &u64| world.clients.writes[usize::try_from(*number).unwrap_or(0)].bytes;
     outcome.written_bytes = acknowledged.map(bytes).sum::<usize>() as u64;

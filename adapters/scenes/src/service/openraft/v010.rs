@@ -3,6 +3,7 @@
 #[path = "node.rs"]
 pub(crate) mod node;
 
+use crate::service::SENT_SNAPSHOTS;
 use crate::service::grpc::Routes;
 use crate::service::state::lock;
 use crate::service::{BoxError, Command};
@@ -50,7 +51,7 @@ fn network(host: &Host, group: GroupId, read_time: Duration) -> Network<Types, B
         let (len, (mut writer, reader)) = (data.len() as u64, duplex(64 << 10));
         tokio::spawn(async move {
             sleep(read_time).await;
-            writer.write_all(&data).await
+            writer.write_all(&data).await.inspect(|()| SENT_SNAPSHOTS.set(SENT_SNAPSHOTS.get() + 1))
         });
         Ok(SnapshotBody::from_async(reader, Some(len)))
     };
