@@ -54,7 +54,7 @@ impl<C: RaftTypes, D> Network<C, D> {
     where
         O: RaftNetworkFactory<C, Network: NetSnapshot<C, SnapshotData = D>>,
     {
-        self.link().host.transport.detect_old_peers();
+        self.link().host.detect_old_peers();
         MixedNetwork { new: self.clone(), old: Arc::new(Mutex::new(old)) }
     }
 }

@@ -41,7 +41,7 @@ impl<C: RaftTypes, S: Snapshots<C> + Clone> Network<C, S> {
     /// The host must be able to dial the address of each node, also of an old one: it has no path, and `https` needs TLS.
     #[must_use]
     pub fn with_old<O: RaftNetworkFactory<C>>(&self, old: O) -> MixedNetwork<C, O, S> {
-        self.link.host.transport.detect_old_peers();
+        self.link.host.detect_old_peers();
         MixedNetwork { new: self.clone(), old: Arc::new(Mutex::new(old)) }
     }
 }

@@ -153,6 +153,7 @@ impl<R: RaftCrate> Network<R> {
     ///
     /// If the leader has been silent for 250 ms since a forwarded proposal, up to 1 MiB of further ones waits here for up to 10 s.
     /// They go to the first leader that this node hears, or come back as inputs if this node wins the election.
+    /// A proposal that does not fit is sent at once, and so overtakes them.
     pub fn send(&self, messages: impl IntoIterator<Item = R::Message>) {
         self.send_all(messages, |_| false);
     }
@@ -226,15 +227,35 @@ impl<R: RaftCrate> Network<R> {
         let leader = R::head(&proposal).to;
         match self.proposals.hold(R::to_wire(proposal)) {
             Holding::First => {
-                let network = self.clone();
+                let upgrade = self.downgrade();
                 self.runtime.spawn(async move {
                     tokio::time::sleep(HOLD_MAX).await;
+                    let Some(network) = upgrade() else { return };
                     let late = network.proposals.take_late();
                     network.forward(&network.transport.burst(), late, leader);
                 });
             }
             Holding::Further => {}
             Holding::Refused(proposal) => self.send_now(burst, R::from_wire(proposal), false),
+        }
+    }
+
+    /// Returns a function that makes a clone, unless the application has dropped all of its own.
+    fn downgrade(&self) -> impl FnOnce() -> Option<Self> + use<R> {
+        let (transport, group, runtime) =
+            (self.transport.clone(), self.group, self.runtime.clone());
+        let (inbox, proposals) = (Arc::downgrade(&self.inbox), Arc::downgrade(&self.proposals));
+        let old = self.old.as_ref().map(Arc::downgrade);
+        move || {
+            let (inbox, proposals) = (inbox.upgrade()?, proposals.upgrade()?);
+            Some(Self {
+                transport,
+                group,
+                runtime,
+                inbox,
+                old: old.and_then(|it| it.upgrade()),
+                proposals,
+            })
         }
     }
 

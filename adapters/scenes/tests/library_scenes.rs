@@ -89,3 +89,8 @@ fn answers_on_an_open_stream_do_not_wait_behind_a_slow_lookup() {
 fn a_stream_takes_over_many_small_appends_that_were_posted() {
     scenes(&["46275"]);
 }
+
+#[test]
+fn a_first_write_to_an_old_leader_waits_for_one_slow_lookup_only() {
+    scenes(&["48758"]);
+}

@@ -372,6 +372,7 @@ impl<M: TransportMessage> Transport<M> {
     ///
     /// A message is written once the socket has accepted it. The peer may not have received it yet. A peer
     /// that accepts nothing delays this call by up to the [write timeout](crate::transport::Timeouts::write).
+    /// With groups or another dialect of raftwire, it also waits while the peer's handler holds messages back. So give it a timeout.
     pub async fn flush(&self) {
         let flushes: Vec<_> = self.peers.receivers().iter().flat_map(|peer| peer.flush()).collect();
         for flush in flushes {

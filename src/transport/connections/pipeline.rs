@@ -175,10 +175,13 @@ impl<M: TransportMessage> PipelineWriter<M> {
             let Redial { wait_min, wait_max } = self.context.config.redial;
             let hangs = async {
                 sleep(wait_min / 2).await;
-                // The requests have not begun, and a probe would wait for the same lookup.
-                let url = peer.contact().url();
-                if url.is_some_and(|url| self.context.dialer.names.awaits_first_lookup(&url)) {
-                    return;
+                // The requests have not begun, and a probe would wait for the same lookup. They end only if they are in the way.
+                let (names, url) = (&self.context.dialer.names, peer.contact().url());
+                while url.as_ref().is_some_and(|url| names.awaits_first_lookup(url)) {
+                    if (peer.queue(kind).level() + peer.answers.level()).messages > 0 {
+                        return;
+                    }
+                    sleep((wait_min / 2).max(Duration::from_millis(1))).await;
                 }
                 // A request on a new connection takes longer than one that has begun earlier, unless that one hangs.
                 let round_trip = peer.probes.stats().round_trip;

@@ -143,9 +143,10 @@ impl Name {
         resolve: impl Fn() -> Option<ResolveFuture>,
         dial: impl Fn(SocketAddr) -> F,
     ) -> io::Result<(BoxSocket, SocketAddr)> {
+        // An address counts only once, so a name that rotates cannot restart the dial for ever.
+        let tried = Mutex::new(Vec::new());
+        let tried = || tried.lock().unwrap_or_else(PoisonError::into_inner);
         loop {
-            let tried = Mutex::new(Vec::new());
-            let tried = || tried.lock().unwrap_or_else(PoisonError::into_inner);
             let dial = |address| {
                 tried().push(address);
                 dial(address)

@@ -432,6 +432,7 @@ pub struct Timeouts {
     ///
     /// Buffers of sockets and proxies can hide the progress on a slow link. So it also counts as progress if the peer reports
     /// that it has read further bytes. etcd and releases before 0.1.6 do not report that.
+    /// In a dialect of raftwire, the stream also waits as long as the peer's handler or pool is busy.
     pub write: Duration,
     /// The time between two link heartbeats. 5/3 s by default. etcd ends a stream that is silent for 5 s.
     pub heartbeat: Duration,

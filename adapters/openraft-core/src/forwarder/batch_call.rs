@@ -73,7 +73,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
     ) -> Result<bool, Error> {
         let (Shared { link, singly_until, .. }, host) = (&*self.shared, &self.shared.link.host);
         let Ok(route) = link.reach_leader(leader) else { return Ok(false) };
-        if host.is_presumed_old(route.host) || Some(start) < *lock(singly_until) {
+        if self.is_old(leader, route.host).await || Some(start) < *lock(singly_until) {
             return Ok(false);
         }
         let call = |name, request| {

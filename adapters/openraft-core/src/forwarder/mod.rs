@@ -26,6 +26,7 @@ use crate::wire::release::Release;
 use bytes::{Bytes, BytesMut};
 use parts::Parts;
 use queue::{Checked, Reply, Waiting};
+use raftwire::MemberId;
 use raftwire::transport::CallErrorKind;
 use restart::Restart;
 use std::fmt::{self, Display};
@@ -349,6 +350,22 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
         }
     }
 
+    /// Returns whether the leader needs the old network. During a switch, the first request waits briefly for a dial.
+    ///
+    /// A call would wait for a slow lookup of the name, and the old network would begin its own only afterwards.
+    async fn is_old(&self, leader: &R::Id, member: MemberId) -> bool {
+        const DIAL_WAIT_MAX: Duration = Duration::from_millis(100);
+        let (link, host) = (&self.shared.link, &self.shared.link.host);
+        if host.is_switching.load(Relaxed)
+            && host.transport.is_presumed_old(member).is_none()
+            && link.dial(leader, member).is_ok()
+        {
+            let known = host.transport.presumption_changed(member, None);
+            let _ = Box::pin(timeout(DIAL_WAIT_MAX, known)).await;
+        }
+        host.is_presumed_old(member)
+    }
+
     async fn ask(
         &self,
         leader: &R::Id,
@@ -361,7 +378,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
             |kind: &CallErrorKind, may_have_run| Error::of_call(leader, kind, may_have_run);
         let passing = |reason| Failure::Passing(Error::unavailable(leader, reason));
         let route = self.shared.link.reach_leader(leader).map_err(passing)?;
-        if host.is_presumed_old(route.host) {
+        if self.is_old(leader, route.host).await {
             return Err(Failure::Final(Error::old_peer(leader)));
         }
         let name = if is_write { WRITE } else { READ };

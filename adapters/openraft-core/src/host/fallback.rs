@@ -17,7 +17,7 @@ pub(crate) struct Fallback {
     transport: Transport<Message>,
     /// The last error of the requests to each peer. It is removed when a stream opens.
     errors: Mutex<HashMap<MemberId, String>>,
-    /// The peers that have refused a stream, because they still had one with an earlier process of this node.
+    /// The peers that have refused a stream, perhaps because they still had one with an earlier process of this node.
     mistaken: Mutex<HashSet<MemberId>>,
     groups: Arc<Groups>,
 }
@@ -74,7 +74,8 @@ impl MessageHandler<Message> for Fallback {
                 errors.retain(|known, _| self.transport.peer(*known).is_some());
                 errors.insert(*peer, error.to_string());
             }
-            Event::Failed { peer, error: ConnectionError::Status(409, _), .. } => {
+            // Such a peer answers 409. But only the first status of an outage is reported, and it may come from a proxy.
+            Event::Failed { peer, error: ConnectionError::Status(..), .. } => {
                 let mut mistaken = self.mistaken();
                 mistaken.retain(|known| self.transport.peer(*known).is_some());
                 mistaken.insert(*peer);

@@ -26,6 +26,7 @@ use raftwire::{ClusterId, GroupId, MemberId};
 use std::io;
 use std::net::{TcpListener, ToSocketAddrs};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tokio::runtime::Handle;
 
 /// The inside of the `Host` of each adapter, which documents the methods.
@@ -42,6 +43,8 @@ pub struct Host {
     pub(crate) directory: Arc<Directory>,
     pub(crate) router: Arc<GroupRouter<Message>>,
     pub(crate) groups: Arc<Groups>,
+    /// Whether a group has an old network.
+    pub(crate) is_switching: Arc<AtomicBool>,
 }
 
 impl Host {
@@ -128,12 +131,18 @@ impl Host {
             directory,
             router,
             groups,
+            is_switching: Arc::default(),
         })
     }
 
     /// Returns whether a call to `member` is useless. Only a peer is dialed again and again, so only its verdict is current.
     pub(crate) fn is_old_peer(&self, member: MemberId) -> bool {
         self.transport.is_old_peer(member) == Some(true) && self.transport.peer(member).is_some()
+    }
+
+    pub fn detect_old_peers(&self) {
+        self.is_switching.store(true, Relaxed);
+        self.transport.detect_old_peers();
     }
 
     /// Also returns true while the first lookup of `member` is slow.
