@@ -94,3 +94,8 @@ fn a_stream_takes_over_many_small_appends_that_were_posted() {
 fn a_first_write_to_an_old_leader_waits_for_one_slow_lookup_only() {
     scenes(&["48758"]);
 }
+
+#[test]
+fn an_old_process_that_wakes_during_a_slow_lookup_does_not_displace_its_successor() {
+    scenes(&["50118"]);
+}

@@ -5,6 +5,7 @@ use crate::MemberId;
 use crate::transport::net::client::HttpClient;
 use crate::transport::peer::Peer;
 use crate::transport::peer::contact::Finding;
+use crate::transport::protocol::identity::Process;
 use crate::transport::settings::cleartext::refusal;
 use crate::transport::{
     BoxSocket, Cleartext, ConnectionError, Event, PeerUrl, Purpose, TransportError, Version,
@@ -71,6 +72,23 @@ impl HttpClient {
             client.shun_address(true);
         }
         if is_reusable.inspect_err(|_| client.failed())? { Ok(client) } else { connect().await }
+    }
+
+    /// Fails if the process that has answered would displace its successor, and is no longer behind the peer's name.
+    ///
+    /// While a lookup is slow, a dial tries the last known address. A frozen process may wake up there.
+    pub(crate) async fn check_process(
+        &mut self,
+        peer: &Peer,
+        process: Option<Process>,
+    ) -> Result<(), ConnectionError> {
+        let is_contested = peer.contact().is_contested(process);
+        match &self.place {
+            Some((name, address)) if is_contested && !name.confirms(*address).await => {
+                Err(ConnectionError::Moved)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Connects without a greeting.

@@ -79,7 +79,9 @@ impl<M: TransportMessage> Prober<M> {
         let before = peer.contact().process();
         let mut greeted = pin!(peer.while_at(&url, async {
             let mut client = HttpClient::dial(context, peer, &url).await.ok()?;
-            client.greet(context, &url, None).await.ok().filter(|it| it.member == Some(peer.id))
+            let greeted = client.greet(context, &url, None).await.ok()?;
+            client.check_process(peer, greeted.process()).await.ok()?;
+            (greeted.member == Some(peer.id)).then_some(greeted)
         }));
         // After a power loss the dial hangs for seconds. The successor needs its answers sooner.
         let (wait_max, heard) = (context.config.redial.wait_max, peer.receipts.stream_bytes());

@@ -127,6 +127,14 @@ impl Name {
         addresses
     }
 
+    /// Waits for a lookup that is running, and returns whether the name then still has `address`.
+    pub(crate) async fn confirms(&self, address: SocketAddr) -> bool {
+        let (before, mut changes) = (self.state().answers, self.0.1.subscribe());
+        // The sender lives as long as this name, so there is no error.
+        let _ = changes.wait_for(|it| it.answers != before || it.running.is_empty()).await;
+        self.addresses().contains(&address)
+    }
+
     /// Lets later dials try all other addresses first. `is_wrong` says that another member has answered there.
     pub(crate) fn failed(&self, address: SocketAddr, is_wrong: bool) {
         self.change(|state| {

@@ -194,7 +194,9 @@ impl<'a, M: 'static> Opener<'a, M> {
             client.shun_address(false);
         }
         checked?;
-        let (process, mut contact) = (Process::of(&head.headers), peer.contact());
+        let process = Process::of(&head.headers);
+        client.check_process(peer, process).await?;
+        let mut contact = peer.contact();
         contact.announced(announced_urls(&head.headers).unwrap_or_default());
         contact.found(self.url, process);
         drop(contact);

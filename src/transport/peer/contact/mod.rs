@@ -341,7 +341,9 @@ impl Contact {
         let is_second = answers && self.process().is_some();
         let is_at_old_address = claim.from.is_some_and(|from| self.addresses.has_lost(from));
         let is_rival = match claim.process {
-            Some(_) => !is_occupant && (is_second || is_at_old_address),
+            Some(_) => {
+                !is_occupant && (is_second || is_at_old_address || self.is_contested(claim.process))
+            }
             None => is_second || (is_connected && is_at_old_address),
         };
         // The peer may have moved back, so a former address counts only while another process answers.
@@ -449,6 +451,14 @@ impl Contact {
     pub(crate) fn has_new_reader(&self, kind: StreamKind) -> bool {
         let reader = self.readers[kind as usize].process;
         reader.zip(self.process()).is_some_and(|(reader, occupant)| reader != occupant)
+    }
+
+    /// Whether `process` has answered before, while another one reads a stream by now.
+    pub(crate) fn is_contested(&self, process: Option<Process>) -> bool {
+        let is_taken = |kind| {
+            self.open[Role::Outgoing as usize][kind as usize] > 0 && self.has_new_reader(kind)
+        };
+        process == self.process() && StreamKind::ALL.into_iter().any(is_taken)
     }
 
     /// Returns the process that has last answered at the peer's address, if it names itself.
