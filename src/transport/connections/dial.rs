@@ -77,6 +77,7 @@ impl HttpClient {
     /// Fails if the process that has answered would displace its successor, and is no longer behind the peer's name.
     ///
     /// While a lookup is slow, a dial tries the last known address. A frozen process may wake up there.
+    #[expect(clippy::needless_pass_by_ref_mut, reason = "a socket is not `Sync`")]
     pub(crate) async fn check_process(
         &mut self,
         peer: &Peer,

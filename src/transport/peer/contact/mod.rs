@@ -505,7 +505,7 @@ impl Contact {
 
     /// Does what [`is_old`](Self::is_old) does, but takes a peer for old while its first lookup is slow.
     pub(crate) fn is_presumed_old(&self) -> Option<bool> {
-        self.is_old().or(self.verdict.has_slow_lookup.then_some(true))
+        self.is_old().or_else(|| self.verdict.has_slow_lookup.then_some(true))
     }
 
     /// Returns since when this member can reach the peer, and how often it has lost it.
