@@ -75,6 +75,14 @@ pub trait StateMachine: Send + Sync + 'static {
         false
     }
 
+    /// Shows the state machine an entry that this member appends as the leader, before any member can commit it.
+    ///
+    /// The member's own thread calls this method while [`apply`](Self::apply) may run, so it must not wait for that.
+    #[doc(hidden)]
+    fn foresee(&self, entry: Committed<'_>) {
+        let _ = entry;
+    }
+
     /// Returns whether a follower can apply a request that was in the files before the start.
     ///
     /// Another program may have applied it. A follower that needs an entry for which this is false

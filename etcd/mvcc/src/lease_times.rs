@@ -70,6 +70,10 @@ impl Store {
     /// # Errors
     ///
     /// The time of the leases does not run in this term.
+    #[deprecated(
+        since = "0.1.6",
+        note = "the store does not use it. Keep the time of the last quorum yourself"
+    )]
     pub fn must_confirm_leases(&self, term: u64, now: Duration) -> Result<bool, Error> {
         Ok(in_term(&mut self.shared.clock(), Some(term))?.must_confirm(now))
     }
@@ -77,6 +81,10 @@ impl Store {
     /// Records that a quorum has confirmed the leader of `term`, who asked at the time `asked`.
     ///
     /// `valid_for` must be shorter than the time that the next leader adds to each lease.
+    #[deprecated(
+        since = "0.1.6",
+        note = "the store does not use it. Keep the time of the last quorum yourself"
+    )]
     pub fn confirm_leases(&self, term: u64, asked: Duration, valid_for: Duration) {
         if let Ok(clock) = in_term(&mut self.shared.clock(), Some(term)) {
             clock.confirm(asked, valid_for);

@@ -49,6 +49,7 @@ impl Raft {
         }
         if self.role == Role::Leader && self.heartbeat_elapsed >= self.config.heartbeat_ticks {
             self.heartbeat_elapsed = 0;
+            self.time_heartbeats();
             self.broadcast_heartbeat();
         }
     }

@@ -3,6 +3,8 @@
 //! The leader numbers the reads, and sends the number of the last one with its heartbeats. Once a
 //! quorum has answered a heartbeat, all reads up to its number are confirmed. Some reads need no
 //! heartbeat: see `lease_reads` and `pair_reads` in the configuration.
+//!
+//! A leader that [knows the time](Raft::set_time) also numbers the heartbeats of each tick. So it knows when a quorum has last followed it.
 
 use crate::error::StepError;
 use crate::membership::Membership;
@@ -11,6 +13,7 @@ use bytes::Bytes;
 use raftwire::MemberId;
 use raftwire::raftpb::{Entries, Entry, Message, MessageType};
 use std::collections::VecDeque;
+use std::time::Duration;
 
 /// A read that is linearizable once the entries up to `index` are applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,10 +37,11 @@ const HELD_MAX: usize = 1 << 10;
 /// A read that waits for a quorum.
 #[derive(Debug)]
 struct Read {
-    from: MemberId,
-    /// One entry with the context.
-    entries: Entries,
+    /// The member that reads, and one entry with the context. The heartbeats of a tick have no reader.
+    reader: Option<(MemberId, Entries)>,
     index: u64,
+    /// Its heartbeats have left after this time.
+    asked: Option<Duration>,
 }
 
 /// The reads of a leader.
@@ -50,13 +54,15 @@ pub(crate) struct Reads {
     confirmed: u64,
     /// The highest number that each member has answered.
     acked: Vec<(MemberId, u64)>,
+    now: Option<Duration>,
+    confirmed_at: Option<Duration>,
 }
 
 impl Reads {
     pub(crate) fn reset(&mut self) {
         self.unconfirmed.clear();
         self.acked.clear();
-        self.confirmed = 0;
+        (self.confirmed, self.confirmed_at) = (0, None);
     }
 
     /// Returns the number of the last read.
@@ -115,6 +121,40 @@ impl Raft {
         self.read_states.drain(..)
     }
 
+    /// Tells the member the time since a fixed moment. Only [`confirmed_at`](Self::confirmed_at) needs it.
+    #[doc(hidden)]
+    pub const fn set_time(&mut self, now: Duration) {
+        self.reads.now = Some(now);
+    }
+
+    /// Returns the latest time at which no other member had been elected, as far as a quorum has shown this leader.
+    ///
+    /// That is when the leader sent the heartbeats. Their answers may have waited for any length of time.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn confirmed_at(&self) -> Option<Duration> {
+        self.reads.confirmed_at
+    }
+
+    /// Lets the next heartbeats refresh [`confirmed_at`](Self::confirmed_at).
+    pub(crate) fn time_heartbeats(&mut self) {
+        // A leader that was removed does not know whether the others have a new one.
+        if self.reads.now.is_none() || !self.is_promotable() {
+            return;
+        }
+        if self.is_only_voter() {
+            self.reads.confirmed_at = self.reads.now;
+        } else if self.reads.unconfirmed.len() < UNCONFIRMED_MAX {
+            self.ask_quorum(None, 0);
+        }
+    }
+
+    fn ask_quorum(&mut self, reader: Option<(MemberId, Entries)>, index: u64) {
+        let asked = self.reads.now.filter(|_| self.is_promotable());
+        self.reads.unconfirmed.push_back(Read { reader, index, asked });
+        self.reads.acknowledge(self.config.id, self.reads.last());
+    }
+
     /// Handles a read of any member as the leader.
     pub(crate) fn lead_read(&mut self, request: Message) {
         let index = self.last_visible();
@@ -134,8 +174,7 @@ impl Raft {
         } else if self.reads.unconfirmed.len() < UNCONFIRMED_MAX {
             let Message { from, entries, .. } = request;
             self.share_read(from, self.reads.last() + 1, &entries);
-            self.reads.unconfirmed.push_back(Read { from, entries, index });
-            self.reads.acknowledge(self.config.id, self.reads.last());
+            self.ask_quorum(Some((from, entries)), index);
             self.broadcast_heartbeat();
         }
     }
@@ -159,9 +198,11 @@ impl Raft {
         let Some(Ok(number)) = answer.context.as_deref().map(<[u8; 8]>::try_from) else { return };
         self.reads.acknowledge(answer.from, u64::from_le_bytes(number));
         for _ in 0..self.reads.newly_confirmed(&self.membership) {
-            if let Some(read) = self.reads.unconfirmed.pop_front() {
-                self.reads.confirmed += 1;
-                self.answer_read(read.from, read.entries, read.index);
+            let Some(read) = self.reads.unconfirmed.pop_front() else { break };
+            self.reads.confirmed += 1;
+            self.reads.confirmed_at = self.reads.confirmed_at.max(read.asked);
+            if let Some((from, entries)) = read.reader {
+                self.answer_read(from, entries, read.index);
             }
         }
     }

@@ -133,6 +133,7 @@ impl LateIndex {
 impl<S: StateMachine> Member<S> {
     /// Tells the member the time since its start. Call it before [`take_job`](Self::take_job).
     pub(crate) fn set_time(&mut self, now: Duration) {
+        self.raft.set_time(now);
         self.distance.set_time(now);
         self.late_writes.has_clock = true;
         self.late_writes.advance(now, self.raft.log().committed(), self.applied.index);

@@ -244,6 +244,12 @@ impl<S: StateMachine> Member<S> {
         self.tick_late_writes();
     }
 
+    /// Does what [`tick`](Self::tick) does, for a member that knows the time since its start.
+    pub(crate) fn tick_at(&mut self, now: Duration) {
+        self.raft.set_time(now);
+        self.tick();
+    }
+
     /// Starts an election, unless this member leads or has no vote.
     pub fn campaign(&mut self) {
         self.raft.campaign();

@@ -20,6 +20,7 @@ use crate::state_machine::StateMachine;
 use bytes::Bytes;
 use raftwire_raft::{Position, Role};
 use std::collections::VecDeque;
+use std::time::Duration;
 
 /// After this many ticks the member asks the leader again. With ticks of 100 ms that is 500 ms.
 const RETRY_TICKS: u32 = 5;
@@ -114,6 +115,11 @@ impl<S: StateMachine> Member<S> {
     pub(super) fn can_read(&self) -> bool {
         // A leader that was removed does not know whether the others have a new one.
         self.raft.role() != Role::Leader || self.raft.is_promotable()
+    }
+
+    /// Returns the term that this member leads, and when a quorum has last confirmed that.
+    pub(crate) fn confirmation(&self) -> Option<(u64, Duration)> {
+        Some((self.raft.term(), self.raft.confirmed_at()?))
     }
 
     /// Asks the leader to confirm all new reads, with one context.

@@ -7,6 +7,7 @@
 //! | after the fsync | a leader counts itself for the commit, a follower acknowledges entries |
 
 use super::detector::voters;
+use super::job::committed;
 use super::{Member, NodeError, SendTo};
 use crate::milestone::Milestone;
 use crate::state_machine::StateMachine;
@@ -42,7 +43,11 @@ impl<S: StateMachine> Member<S> {
                 self.install()?;
             }
             self.recorder.wal_begin();
+            let leads = self.raft.role() == Role::Leader;
             for entry in self.raft.written_entries(&write) {
+                if leads {
+                    self.machine.foresee(committed(entry));
+                }
                 self.replayed = self.replayed.min(entry.index - 1);
                 self.late_writes.replace_entry(entry.index);
                 self.wal.append(Message::entry(entry));

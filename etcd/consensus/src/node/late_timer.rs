@@ -23,6 +23,11 @@ impl LateTimer {
         self.start.elapsed()
     }
 
+    /// Returns the moment at which [`now`](Self::now) returned `time`.
+    pub(super) fn instant(&self, time: Duration) -> Instant {
+        self.start + time
+    }
+
     /// Returns at the time `due` or earlier. Without a time it never returns.
     ///
     /// Under load, each turn postpones the time. An early return costs less than setting the timer that often.

@@ -176,6 +176,8 @@ pub(super) struct Mailbox<S: StateMachine> {
     pub(super) election_end: AtomicU64,
     pub(super) is_far_from_leader: AtomicBool,
     pub(super) forced_end: watch::Sender<Option<Position>>,
+    /// The term that this member leads, and when a quorum has last confirmed that.
+    pub(super) confirmation: watch::Sender<Option<(u64, Instant)>>,
     last_tick: Mutex<Instant>,
     ids: Arc<RequestIds>,
     queues: Mutex<Queues<S>>,
@@ -210,6 +212,7 @@ impl<S: StateMachine> Mailbox<S> {
             election_end: AtomicU64::new(0),
             is_far_from_leader: AtomicBool::new(false),
             forced_end: watch::Sender::new(member.forced_end()),
+            confirmation: watch::Sender::new(None),
             last_tick: Mutex::new(Instant::now()),
             ids: member.ids(),
             queues: Mutex::default(),

@@ -50,6 +50,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 use tracing::{Instrument, debug_span};
 
 /// The longest wait before the member dials a peer again.
@@ -234,6 +235,24 @@ impl<S: StateMachine> Node<S> {
     pub async fn read_locally(&self) -> Result<(), ReadError> {
         let answer = self.mailbox().ask(|answer| ClientRequest::ReadLocally { answer });
         answer.await.unwrap_or(Err(ReadError::Stopped))
+    }
+
+    /// Returns when this leader of `term` has sent the latest heartbeats that a quorum has answered.
+    ///
+    /// Any later leader is elected after that time.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn confirmed_at(&self, term: u64) -> Option<Instant> {
+        self.mailbox().confirmation.borrow().filter(|(led, _)| *led == term).map(|(_, sent)| sent)
+    }
+
+    /// Waits until [`confirmed_at`](Self::confirmed_at) is later than the call. This never returns if the term ends first.
+    #[doc(hidden)]
+    pub async fn next_confirmation(&self, term: u64) {
+        let now = Instant::now();
+        let is_new = |it: &Option<_>| it.is_some_and(|(led, sent)| led == term && now < sent);
+        // The sender lives as long as this node, so there is no error.
+        let _ = self.mailbox().confirmation.subscribe().wait_for(is_new).await;
     }
 
     /// Returns whether the leader has lately found that this follower is far from it.

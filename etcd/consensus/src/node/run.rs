@@ -53,6 +53,7 @@ pub(super) async fn run<S: StateMachine>(
         is_stopping: false,
         voters_changed: true,
         published_ends: (0, 0),
+        published_confirmation: None,
         removed_ticks: 0,
         jobs: JoinSet::new(),
     };
@@ -116,6 +117,7 @@ struct NodeLoop<S: StateMachine> {
     voters_changed: bool,
     /// The commit index and the log's last index, as the loop has last published them.
     published_ends: (u64, u64),
+    published_confirmation: Option<(u64, Duration)>,
     /// The ticks since the cluster removed this member.
     removed_ticks: u32,
     jobs: JoinSet<()>,
@@ -172,6 +174,7 @@ impl<S: StateMachine> NodeLoop<S> {
             }
             self.take_queues()?;
             self.publish_log_ends();
+            self.publish_confirmation();
             self.member.set_time(self.late_timer.now());
             self.start_jobs();
             if self.is_stopping {
@@ -320,6 +323,14 @@ impl<S: StateMachine> NodeLoop<S> {
         }
     }
 
+    fn publish_confirmation(&mut self) {
+        let confirmation = self.member.confirmation();
+        if std::mem::replace(&mut self.published_confirmation, confirmation) != confirmation {
+            let with_instant = |(term, at)| (term, self.late_timer.instant(at));
+            self.mailbox.confirmation.send_replace(confirmation.map(with_instant));
+        }
+    }
+
     fn publish_status(&mut self) {
         let voters_changed = std::mem::take(&mut self.voters_changed);
         self.mailbox.status.send_if_modified(|status| {
@@ -423,7 +434,7 @@ impl<S: StateMachine> NodeLoop<S> {
         }
         // Under load the member is never idle, but some followers may get no entries.
         self.send_commit_notices();
-        self.member.tick();
+        self.member.tick_at(self.late_timer.now());
         if let Some(rate) = &mut self.snapshot_rate {
             let (applied_bytes, receivers) =
                 (self.member.applied_bytes(), self.member.snapshot_receivers());

@@ -190,7 +190,8 @@ fn start(
         ports.start_server(node, &options, disk, &config.service, prepare).map_err(failed)?;
     let member = Member::new(server, config.service.clone(), &config.host);
     let (world, health) = (config.world.clone(), Health::new(watch.clone()));
-    let member = Member { world, health, gives_copies: config.mends, ..member };
+    let Config { mends: gives_copies, has_strict_renewals, .. } = *config;
+    let member = Member { world, health, gives_copies, has_strict_renewals, ..member };
     let assembly = Assembly::new(member, &config.clients, config.tls.client_cert_auth);
     handler.attach(&assembly.member);
     Ok((assembly, ports))

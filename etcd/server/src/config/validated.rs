@@ -26,6 +26,7 @@ const CLIENT_THREADS_MAX: usize = 64;
 
 const EARLY_COMMIT: &str = "RAFTWIRE_EARLY_COMMIT";
 const MEND: &str = "RAFTWIRE_MEND";
+const STRICT_RENEWALS: &str = "RAFTWIRE_STRICT_RENEWALS";
 
 /// etcd's default for `--initial-cluster`.
 const DEFAULT_CLUSTER: &str = "default=http://localhost:2380";
@@ -46,8 +47,8 @@ pub(crate) enum ConfigError {
     ClientThreads(String),
     #[error("{EARLY_COMMIT} is {0}. Write auto, always or off")]
     EarlyCommit(String),
-    #[error("{MEND} is {0}. Write true or false")]
-    Mend(String),
+    #[error("{0} is {1}. Write true or false")]
+    Switch(&'static str, String),
     #[error("{CLUSTER_VERSION} is {0}. Write 3.4, 3.5, 3.6 or 3.7")]
     ClusterVersion(String),
     #[error(
@@ -84,6 +85,8 @@ pub(crate) struct Config {
     pub(crate) early_commit: EarlyCommit,
     /// Whether the member fetches and sends copies that replace a damaged database.
     pub(crate) mends: bool,
+    /// Whether each renewal of a lease asks a quorum.
+    pub(crate) has_strict_renewals: bool,
 }
 
 impl Config {
@@ -104,9 +107,19 @@ impl Config {
         }
         values.advertise_client_urls = urls::published(&values.advertise_client_urls);
         let early_commit = early_commit(std::env::var_os(EARLY_COMMIT))?;
-        let mends = mends(std::env::var_os(MEND))?;
+        let mends = is_on(MEND, std::env::var_os(MEND), true)?;
+        let has_strict_renewals = is_on(STRICT_RENEWALS, std::env::var_os(STRICT_RENEWALS), false)?;
         let world = Arc::new(OsWorld::default());
-        let config = Self { values, given, host, world, client_threads, early_commit, mends };
+        let config = Self {
+            values,
+            given,
+            host,
+            world,
+            client_threads,
+            early_commit,
+            mends,
+            has_strict_renewals,
+        };
         if config.listen_peer_urls.is_empty() {
             return Err(ConfigError::NoPeerUrl(config.origin("listen-peer-urls")));
         }
@@ -229,9 +242,10 @@ fn early_commit(variable: Option<OsString>) -> Result<EarlyCommit, ConfigError> 
     }
 }
 
-fn mends(variable: Option<OsString>) -> Result<bool, ConfigError> {
-    switch_variable(variable.as_deref(), true)
-        .ok_or_else(|| ConfigError::Mend(shown(&variable.unwrap_or_default().to_string_lossy())))
+fn is_on(name: &'static str, value: Option<OsString>, default: bool) -> Result<bool, ConfigError> {
+    switch_variable(value.as_deref(), default).ok_or_else(|| {
+        ConfigError::Switch(name, shown(&value.unwrap_or_default().to_string_lossy()))
+    })
 }
 
 #[cfg(test)]
@@ -240,7 +254,8 @@ mod tests {
 
     #[test]
     fn a_misspelt_switch_does_not_leave_the_mending_on() {
-        let read = ["", "On", "'off'", "false\r", "flase"].map(|it| mends(Some(it.into())).ok());
+        let read = ["", "On", "'off'", "false\r", "flase"]
+            .map(|it| is_on(MEND, Some(it.into()), true).ok());
         assert_eq!(read, [Some(true), Some(true), Some(false), Some(false), None]);
     }
 

@@ -3,6 +3,7 @@
 use super::applied::Applied;
 use super::commit_pace::CommitPace;
 use super::storm::Storm;
+use super::unapplied::Unapplied;
 use super::v2::unix_nanos;
 use crate::messages::ClusterMember;
 use crate::metrics::{CompactionTimes, SlowLog};
@@ -45,6 +46,7 @@ pub struct Applier {
     pub(super) pace: CommitPace,
     /// The last applied entry. Locked while an entry is applied.
     applied: Mutex<u64>,
+    pub(super) unapplied: Unapplied,
     /// The time that applying has taken since the last commit.
     work: Mutex<Duration>,
     storm: Mutex<Storm>,
@@ -106,6 +108,7 @@ impl Applier {
             disk,
             pace: CommitPace::default(),
             applied,
+            unapplied: Unapplied::default(),
             work: Mutex::default(),
             storm: Mutex::default(),
             cleaning: Mutex::default(),
@@ -233,6 +236,7 @@ impl StateMachine for Applier {
                 answers.push(id, Applied::new(committed.index, outcome));
             }
             *applied = committed.index;
+            self.unapplied.set_applied(committed.index);
         }
         let took = self.now() - begin;
         *lock(&self.work) += took;
@@ -247,6 +251,12 @@ impl StateMachine for Applier {
 
     fn may_commit_early(&self, request: &Bytes) -> bool {
         entry::may_commit_early(request)
+    }
+
+    fn foresee(&self, entry: Committed<'_>) {
+        if let Some(effect) = entry.request.and_then(entry::lease_effect) {
+            self.unapplied.add(entry.term, entry.index, effect);
+        }
     }
 
     fn can_replay(&self, request: &Bytes) -> bool {

@@ -42,6 +42,8 @@ pub(crate) struct Member {
     pub(crate) counters: Counters,
     /// Whether a damaged member may fetch a copy of the database.
     pub(crate) gives_copies: bool,
+    /// Whether each renewal asks a quorum.
+    pub(crate) has_strict_renewals: bool,
     /// The token with which this member asks for a copy.
     pub(crate) copy_token: watch::Sender<Option<String>>,
     pub(crate) times: Times,
@@ -65,6 +67,7 @@ impl Member {
             health: Health::default(),
             counters: Counters::new(),
             gives_copies: false,
+            has_strict_renewals: false,
             copy_token: watch::Sender::new(None),
             times: Times::new(),
             is_checkpointing: watch::Sender::new(false),

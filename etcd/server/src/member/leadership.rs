@@ -12,9 +12,19 @@ use raftwire_consensus::{Role, Status};
 pub(crate) async fn led_term(member: &Member) -> Result<u64, Error> {
     let term = member.server.node.with_status(led).ok_or(Error::NotLeader)?;
     if member.misses_ticks() {
-        confirm_term(member, term).await?;
+        ask_quorum(member, term).await?;
     }
     Ok(term)
+}
+
+/// Asks a quorum whether this member still leads in `term`. It waits for no entry.
+pub(crate) async fn ask_quorum(member: &Member, term: u64) -> Result<(), Error> {
+    tokio::select! {
+        biased;
+        () = member.server.node.next_confirmation(term) => Ok(()),
+        // The read sends heartbeats at once, and ends if the term does or the time is up.
+        confirmed = confirm_term(member, term) => confirmed,
+    }
 }
 
 /// Asks a quorum whether this member still leads in `term`, and waits for all committed entries.

@@ -1,7 +1,8 @@
 //! The times of leases. Only the leader knows them, so all functions fail on other members.
 
 use super::handle::Member;
-use super::leadership::{confirm_term, led, led_term};
+use super::leadership::{ask_quorum, confirm_term, led, led_term};
+use super::unapplied::Fate;
 use crate::error::Error;
 use crate::messages::{
     LeaseCheckpoint, LeaseCheckpointRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
@@ -12,7 +13,7 @@ use raftwire_mvcc::Error as StoreError;
 use raftwire_mvcc::messages::ResponseHeader;
 use std::pin::pin;
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 /// Stands for the time to live of a lease that the leader has neither renewed nor revoked.
 pub(crate) const ASK_AGAIN: i64 = -1;
@@ -20,98 +21,75 @@ pub(crate) const ASK_AGAIN: i64 = -1;
 /// How many checkpoints an entry of the log may have, as in etcd.
 pub(crate) const CHECKPOINTS_MAX: usize = 1000;
 
-/// A leader relies on a quorum's confirmation for one tick, but at most for this time.
-///
-/// The next leader adds at least as much to each lease. So the members may have different timeouts.
-pub(crate) const CONFIRMED_MAX: Duration = Duration::from_millis(250);
+/// The time between two checkpoints, as in etcd. A lease with a shorter time to live gets none.
+pub(crate) const CHECKPOINT_PERIOD: Duration = Duration::from_secs(300);
+
+/// The least time that a new leader adds to each lease. A leader of raftwire 0.1.5 relies on it.
+const EXTENSION_MIN: Duration = Duration::from_millis(250);
 
 /// Returns how much time a new leader adds to each lease, so that none ends before the old leader has promised.
 ///
 /// A leader of etcd renews for up to two election timeouts after it has last heard a quorum. The voters have waited
 /// for one of them, and etcd adds the other one. But both sides count whole ticks, so two further ticks are needed.
 pub(crate) fn extension(config: &NodeConfig) -> Duration {
-    config.election_timeout().saturating_add(config.tick.saturating_mul(2)).max(CONFIRMED_MAX)
+    config.election_timeout().saturating_add(config.tick.saturating_mul(2)).max(EXTENSION_MIN)
 }
 
 /// Renews leases. Returns the time to live of each.
 ///
 /// An unknown lease gets 0. An expired one gets [`ASK_AGAIN`], because it lives on if another member
-/// leads before it is revoked.
+/// leads before it is revoked. So does a lease whose grant or revocation is still undecided.
 ///
-/// A leader that was paused or cut off does not know that it was replaced. So it answers only if a
-/// quorum has confirmed it within the last tick. An election may be faster, but the next leader
-/// [extends](extension) each lease. So no lease ends before the time that this answer names.
-///
-/// With `confirmed_term`, the calling follower has a quorum confirm that term before it answers its client.
-pub(crate) async fn renew(
-    member: &Member,
-    ids: &[i64],
-    confirmed_term: Option<u64>,
-) -> Result<Vec<i64>, Error> {
-    let term = member.server.node.with_status(led).ok_or(Error::NotLeader)?;
-    let ttls = match confirmed_term {
-        None => renew_confirmed(member, term, ids).await?,
-        Some(confirmed) if confirmed == term => renew_unconfirmed(member, term, ids).await?,
-        Some(_) => return Err(Error::NotLeader),
-    };
+/// A leader that was paused or cut off does not know that it was replaced. So it asks a quorum unless it has
+/// heard one within an election timeout. The next leader [extends](extension) each lease by at least as much.
+/// So no lease ends before the time that this answer names.
+pub(crate) async fn renew(member: &Member, ids: &[i64]) -> Result<Vec<i64>, Error> {
+    let node = &member.server.node;
+    let (term, tick) = (node.with_status(led).ok_or(Error::NotLeader)?, node.config().tick);
+    let mut ttls = renew_in_memory(member, term, ids)?;
+    if ttls.iter().all(|ttl| *ttl == ASK_AGAIN) {
+        // The missing entry is usually applied within a moment. Waiting delays no other lease of this call.
+        let _ = timeout(tick, node.read_locally()).await;
+        ttls = renew_in_memory(member, term, ids)?;
+    }
+    // The next leader may have granted a lease that this one does not know.
+    let is_strict = member.has_strict_renewals || ttls.contains(&0);
+    let is_fresh = |sent: Instant| sent.elapsed() < node.config().election_timeout();
+    if is_strict || !node.confirmed_at(term).is_some_and(is_fresh) {
+        let (mut quorum, mut has_quorum) = (pin!(ask_quorum(member, term)), false);
+        while !has_quorum {
+            has_quorum = timeout(tick, &mut quorum).await.ok().transpose()?.is_some();
+            // The leases must not expire during the wait, and the client counts their time from the answer.
+            ttls = renew_in_memory(member, term, ids)?;
+        }
+    }
     member.store().counts().renewed.add(ttls.iter().filter(|ttl| **ttl > 0).count() as u64);
-    if *member.is_checkpointing.borrow() || !member.store().checkpointed_leases(ids).is_empty() {
+    let is_long = |ttl: &i64| ttl.unsigned_abs() > CHECKPOINT_PERIOD.as_secs();
+    if (*member.is_checkpointing.borrow() && ttls.iter().any(is_long))
+        || !member.store().checkpointed_leases(ids).is_empty()
+    {
         // The future of a proposal is large, and few renewals need it.
         Box::pin(undo_checkpoints(member, term, ids)).await?;
     }
     Ok(ttls)
 }
 
-async fn renew_unconfirmed(member: &Member, term: u64, ids: &[i64]) -> Result<Vec<i64>, Error> {
+/// Gives leases their full time, and returns what [`renew`] may answer once it has a quorum.
+pub(crate) fn renew_in_memory(member: &Member, term: u64, ids: &[i64]) -> Result<Vec<i64>, Error> {
     let node = &member.server.node;
-    // Renew first, so that the leases do not expire during the wait below.
-    renew_in_memory(member, term, ids)?;
-    // Revocations are never committed early. So after a local read, this leader has applied
-    // every revocation that a client has seen.
-    let mut read = pin!(member.in_time(node.read_locally()));
-    let is_current = loop {
-        match timeout(node.config().tick, &mut read).await {
-            Ok(read) => break read?.is_ok(),
-            Err(_) => drop(renew_in_memory(member, term, ids)?),
+    let is_certain =
+        |index| index <= node.with_status(|it| it.commit) && !member.state().may_refuse();
+    let renew = |&id: &i64| {
+        let fate = node.machine().unapplied.fate(term, id);
+        match (member.store().renew_lease_in(term, id, || node.machine().now()), fate) {
+            (Err(StoreError::NotPrimary), _) => Err(Error::NotLeader),
+            (_, Fate::Revoked(index)) if is_certain(index) => Ok(0),
+            (_, Fate::Revoked(_) | Fate::Open)
+            | (Err(StoreError::LeaseExpired), _)
+            | (Err(StoreError::LeaseNotFound), Fate::Granted) => Ok(ASK_AGAIN),
+            (Err(StoreError::LeaseNotFound), Fate::Unchanged) => Ok(0),
+            (renewed, _) => Ok(renewed?),
         }
-    };
-    match renew_in_memory(member, term, ids)? {
-        ttls if is_current && !ttls.contains(&0) => Ok(ttls),
-        _ => renew_confirmed(member, term, ids).await,
-    }
-}
-
-async fn renew_confirmed(member: &Member, term: u64, ids: &[i64]) -> Result<Vec<i64>, Error> {
-    let (node, store) = (&member.server.node, member.store());
-    let ttls = renew_in_memory(member, term, ids)?;
-    let asked = node.machine().now();
-    let must_confirm = store.must_confirm_leases(term, asked).map_err(|_| Error::NotLeader)?;
-    // A follower may have applied the grant of an unknown lease before this member.
-    if !must_confirm && !ttls.contains(&0) {
-        return Ok(ttls);
-    }
-    let (config, mut confirmed) = (node.config(), pin!(confirm_term(member, term)));
-    // The confirmation waits for a long write. The leases must not expire meanwhile.
-    loop {
-        match timeout(config.tick, &mut confirmed).await {
-            Ok(confirmed) => break confirmed?,
-            Err(_) => drop(renew_in_memory(member, term, ids)?),
-        }
-    }
-    // Without `check_quorum`, a follower votes for another member at any time.
-    let valid_for =
-        if config.check_quorum { config.tick.min(CONFIRMED_MAX) } else { Duration::ZERO };
-    store.confirm_leases(term, asked, valid_for);
-    renew_in_memory(member, term, ids)
-}
-
-fn renew_in_memory(member: &Member, term: u64, ids: &[i64]) -> Result<Vec<i64>, Error> {
-    let now = || member.server.node.machine().now();
-    let renew = |id: &i64| match member.store().renew_lease_in(term, *id, now) {
-        Err(StoreError::NotPrimary) => Err(Error::NotLeader),
-        Err(StoreError::LeaseExpired) => Ok(ASK_AGAIN),
-        Err(StoreError::LeaseNotFound) => Ok(0),
-        renewed => Ok(renewed?),
     };
     ids.iter().map(renew).collect()
 }

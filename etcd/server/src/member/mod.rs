@@ -4,6 +4,7 @@
 //! applied      the public form of an outcome
 //! commit_pace  when the database is committed
 //! storm        detects that many leases expire at the same time
+//! unapplied    the grants and revocations in a leader's log
 //! applier      connects the state to consensus
 //! patch        remembers which patch release of etcd the state follows
 //! server       Server: the node with that state
@@ -40,6 +41,7 @@ mod server;
 mod storm;
 #[cfg(test)]
 pub(crate) mod tests;
+mod unapplied;
 pub(crate) mod v2;
 
 pub use applied::Applied;

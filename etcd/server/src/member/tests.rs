@@ -33,6 +33,8 @@ pub(crate) fn listen(config: NodeConfig) -> Server {
 fn start(dir: &Path, service: &ServiceConfig) -> Server {
     let mut config = only_voter(dir);
     config.request_timeout = Duration::from_secs(3600);
+    // On a busy machine, a renewal still finds a quorum within the election timeout.
+    config.election_ticks = 300;
     let disk = Arc::new(OsDisk::new());
     Server::start_with(config, &StartOptions::default(), service, disk, |_, _| {}, |_| {}).unwrap()
 }
@@ -82,13 +84,31 @@ async fn the_settings_hold_for_the_entries_that_a_restart_applies() {
 }
 
 #[tokio::test]
+async fn only_a_strict_renewal_waits_for_a_new_quorum() {
+    let (_dir, mut member, term) = lead().await;
+    let node = member.server.node.clone();
+    node.next_confirmation(term).await;
+    let ((stalled, has_stalled), (go_on, may_go_on)) = (mpsc::channel(), mpsc::channel::<()>());
+    node.handle().spawn(async move { stalled.send(()).map(|()| may_go_on.recv()) });
+    has_stalled.recv().unwrap();
+    assert_eq!(leases::renew(&member, &[7]).now_or_never(), Some(Ok(vec![60])));
+    member.has_strict_renewals = true;
+    let mut renewal = pin!(leases::renew(&member, &[7]));
+    assert_eq!((&mut renewal).now_or_never(), None);
+    drop(go_on);
+    assert_eq!(renewal.await, Ok(vec![60]));
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn a_lease_does_not_expire_while_its_renewal_waits_for_the_quorum() {
     let (_dir, member, _) = lead().await;
     let ((stalled, has_stalled), (go_on, may_go_on)) = (mpsc::channel(), mpsc::channel::<()>());
     member.server.node.handle().spawn(async move { stalled.send(()).map(|()| may_go_on.recv()) });
     has_stalled.recv().unwrap();
     time::pause();
-    let mut renewal = pin!(leases::renew(&member, &[7], None));
+    time::advance(Duration::from_secs(40)).await;
+    let mut renewal = pin!(leases::renew(&member, &[7]));
     timeout(Duration::from_secs(90), &mut renewal).await.unwrap_err();
     let expired = member.store().expired_leases(member.server.node.machine().now(), 1);
     time::resume();
@@ -100,14 +120,21 @@ async fn a_lease_does_not_expire_while_its_renewal_waits_for_the_quorum() {
 #[tokio::test]
 async fn a_renewal_removes_a_checkpoint_that_was_on_its_way() {
     let (_dir, member, term) = lead().await;
-    member.store().confirm_leases(term, Duration::ZERO, Duration::from_secs(9999));
+    let grant = Operation::LeaseGrant(LeaseGrantRequest { id: 8, ttl: 600 });
+    propose(&member, None, grant).await.unwrap();
     member.is_checkpointing.send_replace(true);
-    let mut renewal = pin!(leases::renew(&member, &[7], None));
+    assert_eq!(
+        leases::renew(&member, &[7]).await,
+        Ok(vec![60]),
+        "it is too short for a checkpoint"
+    );
+    let mut renewal = pin!(leases::renew(&member, &[8]));
     assert_eq!((&mut renewal).now_or_never(), None);
-    leases::checkpoint(&member, term, checkpoint()).await.unwrap();
+    let checkpoint = LeaseCheckpoint { id: 8, remaining_ttl: 30 };
+    leases::checkpoint(&member, term, vec![checkpoint]).await.unwrap();
     member.is_checkpointing.send_replace(false);
-    assert_eq!(renewal.await, Ok(vec![60]));
-    assert_eq!(member.store().checkpointed_leases(&[7]), [0; 0]);
+    assert_eq!(renewal.await, Ok(vec![600]));
+    assert_eq!(member.store().checkpointed_leases(&[8]), [0; 0]);
     member.server.node.stop().await;
 }
 

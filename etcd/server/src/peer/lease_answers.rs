@@ -21,7 +21,7 @@ pub(super) async fn keep_alive(member: &Member, body: &Bytes) -> HttpResponse {
     };
     let renewed = async {
         loop {
-            match leases::renew(member, &[id], None).await?[..] {
+            match leases::renew(member, &[id]).await?[..] {
                 [ttl] if ttl >= 0 => return Ok(ttl),
                 // As in etcd, the renewal of an expired lease waits until the lease is revoked.
                 _ => sleep(LEADER_POLL).await,
@@ -36,11 +36,11 @@ pub(super) async fn keep_alive(member: &Member, body: &Bytes) -> HttpResponse {
 }
 
 pub(super) async fn renew_many(member: &Member, body: &Bytes) -> HttpResponse {
-    let Ok(Renewals { numbers: ids, confirmed_term }) = Renewals::decode(body.clone()) else {
+    let Ok(Renewals { numbers: ids }) = Renewals::decode(body.clone()) else {
         return malformed();
     };
-    match leases::renew(member, &ids, Some(confirmed_term).filter(|term| *term > 0)).await {
-        Ok(ttls) => protobuf(&Renewals { numbers: ttls, confirmed_term: 0 }),
+    match leases::renew(member, &ids).await {
+        Ok(ttls) => protobuf(&Renewals { numbers: ttls }),
         Err(error) => HttpResponse::error(400, &error.to_string()),
     }
 }

@@ -45,14 +45,13 @@ pub(super) const PROTOBUF: &str = "application/protobuf";
 const WAIT_MAX: Duration = Duration::from_secs(4);
 
 /// The body of a request to [`RENEW_MANY`], and of its response.
+///
+/// A request of raftwire 0.1.5 may have a term with the tag 2, which needs no answer.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(super) struct Renewals {
     /// The ids of the leases, or their times to live in the same order.
     #[prost(sfixed64, repeated, tag = "1")]
     pub(super) numbers: Vec<i64>,
-    /// In a request: the term whose leader the sender itself confirms with a quorum. With 0, the leader must ask a quorum.
-    #[prost(uint64, tag = "2")]
-    pub(super) confirmed_term: u64,
 }
 
 /// Returns a request with a protobuf message.

@@ -8,7 +8,8 @@ use super::leader::{Leader, LeaderClient};
 use super::protocol::{CLUSTER_ID, KEEP_ALIVE, RENEW_MANY, Renewals, post};
 use super::renewal_queue::{Pushed, RenewalQueue};
 use crate::error::Error;
-use crate::member::leases::{self, ASK_AGAIN, CONFIRMED_MAX};
+use crate::member::leadership::led;
+use crate::member::leases::{self, ASK_AGAIN};
 use crate::messages::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use futures_util::{StreamExt, stream};
 use hyper::StatusCode;
@@ -16,8 +17,7 @@ use prost::Message;
 use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Notify;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 /// How many connections to a leader of etcd a batch may use. etcd's followers have no limit.
 const ETCD_CONNECTIONS: usize = 64;
@@ -25,10 +25,6 @@ const ETCD_CONNECTIONS: usize = 64;
 const RAFTWIRE_CONNECTIONS: usize = 4;
 /// After this time a batch begins no further request, so that its clients get the first answers.
 const SINGLE_REQUESTS_TIME_MAX: Duration = Duration::from_millis(500);
-/// The maximum age of the leader's answer when this follower passes it to the client.
-///
-/// The client counts the time to live from receipt. After an older answer, it could rely on an expired lease.
-const ANSWER_AGE_MAX: Duration = Duration::from_millis(500);
 
 /// Renews leases at the leader, whether that is this member or another one.
 #[derive(Debug)]
@@ -49,10 +45,18 @@ impl Renewer {
             Some(ttls).filter(|ttls| !ttls.is_empty())
         };
         let member = &self.leader.member;
-        let here =
-            || async { decided(leases::renew(member, ids, None).await?).ok_or(Error::NotLeader) };
+        let here = || async { decided(leases::renew(member, ids).await?).ok_or(Error::NotLeader) };
         let there = || async { decided(self.forward(ids).await?).map(Ok) };
         self.leader.here_or_there(here, there).await
+    }
+
+    /// Makes one attempt to give leases their full time, for renewals that must wait for their answer.
+    pub(crate) async fn extend(self: &Arc<Self>, ids: &[i64]) {
+        let member = &self.leader.member;
+        match member.server.node.with_status(led) {
+            Some(term) => drop(leases::renew_in_memory(member, term, ids)),
+            None => drop(self.forward(ids).await),
+        }
     }
 
     /// Asks the leader to renew leases. Returns the times to live of the first ones.
@@ -73,39 +77,9 @@ impl Renewer {
         }
     }
 
-    async fn renew_at(self: &Arc<Self>, leader: &Leader, ids: Vec<i64>) -> Option<Vec<i64>> {
-        if !self.leader.member.server.node.is_far_from_leader() {
-            return self.renew_plainly(leader, ids).await;
-        }
-        // A far follower confirms the leader with a linearizable read, which may wait for the disk or for a backlog.
-        // If that read is late, a second request asks the leader to consult a quorum. The first result wins.
-        let answered = Notify::new();
-        let plainly = async {
-            answered.notified().await;
-            sleep(self.confirmed_for()).await;
-            // Dropping a request closes its connection. A separate task finishes the request even if the read wins.
-            let (this, leader, ids) = (self.clone(), self.leader.other_leader()?, ids.clone());
-            let task = tokio::spawn(async move {
-                this.leader.while_leading(&leader, this.renew_plainly(&leader, ids)).await?
-            });
-            task.await.ok()?
-        };
-        tokio::select! {
-            biased;
-            Some(ttls) = self.renew_beside_read(leader, &ids, &answered) => Some(ttls),
-            ttls = plainly => ttls,
-        }
-    }
-
-    /// Returns how long a quorum's confirmation is valid. The next leader extends each lease by at least as much.
-    fn confirmed_for(&self) -> Duration {
-        self.leader.member.server.node.config().tick.min(CONFIRMED_MAX)
-    }
-
-    /// Sends the renewals to the leader. A leader of raftwire asks a quorum before it answers.
-    async fn renew_plainly(&self, leader: &Leader, ids: Vec<i64>) -> Option<Vec<i64>> {
+    async fn renew_at(&self, leader: &Leader, ids: Vec<i64>) -> Option<Vec<i64>> {
         let queue = &self.queue;
-        let ids = Renewals { numbers: ids, confirmed_term: 0 };
+        let ids = Renewals { numbers: ids };
         if queue.single_requests(leader.term).is_none() {
             let request = post(RENEW_MANY, ids.encode_to_vec().into())?;
             let response = self.leader.client.ask_any(&leader.urls, &request).await?;
@@ -124,37 +98,6 @@ impl Renewer {
             ids.numbers.into_iter().take_while(|_| begin.elapsed() < SINGLE_REQUESTS_TIME_MAX);
         let ttls = stream::iter(ids).map(|id| self.renew_one_at(leader, id)).buffered(connections);
         Some(ttls.scan((), |(), ttl| ready(ttl)).collect().await)
-    }
-
-    /// Sends the renewals to the leader, and confirms the leader with a concurrent read.
-    ///
-    /// The leader then needs no round trip of its own to a quorum.
-    ///
-    /// Notifies `answered` when the request has ended. The caller checks that the term has not changed meanwhile.
-    async fn renew_beside_read(
-        &self,
-        leader: &Leader,
-        ids: &[i64],
-        answered: &Notify,
-    ) -> Option<Vec<i64>> {
-        let body = Renewals { numbers: ids.to_vec(), confirmed_term: leader.term };
-        let request = post(RENEW_MANY, body.encode_to_vec().into())?;
-        let ask = async {
-            let response = self.leader.client.ask_any(&leader.urls, &request).await;
-            answered.notify_one();
-            response.filter(|it| it.status() == StatusCode::OK).map(|it| (it, Instant::now()))
-        };
-        let confirm = || async { self.leader.member.read().await.ok().map(|()| Instant::now()) };
-        let (response, confirmed) = tokio::join!(ask, confirm());
-        let (response, arrived) = response?;
-        // The request may have needed a new connection.
-        if confirmed?.elapsed() > self.confirmed_for() {
-            confirm().await?;
-        }
-        if arrived.elapsed() > ANSWER_AGE_MAX {
-            return None;
-        }
-        Some(Renewals::decode(response.into_body()).ok()?.numbers)
     }
 
     /// Returns `None` if the leader does not answer.

@@ -4,16 +4,24 @@ use super::decode::Requests;
 use crate::auth::Caller;
 use crate::error::Error;
 use crate::member::Member;
+use crate::member::leadership::leads;
 use crate::messages::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use crate::peer::Renewer;
 use crate::state::auth::Right;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
-use std::future::poll_fn;
+use std::convert::Infallible;
+use std::future::{pending, poll_fn};
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
 
 /// How many requests of one stream are renewed together. Their ids take 8 KiB.
-const STREAM_IDS_MAX: usize = 1024;
+const BATCH_IDS_MAX: usize = 1024;
+/// How many requests of one stream may wait behind a late answer. Their ids take 128 KiB.
+const WAITING_IDS_MAX: usize = 16 << 10;
+/// After this time a follower counts an answer as late. Any earlier, it would forward most renewals twice.
+const FORWARDED_TIME_MAX: Duration = Duration::from_millis(250);
 
 /// The renewals of one client. The responses are in the order of the requests.
 struct KeepAlive {
@@ -46,16 +54,42 @@ impl KeepAlive {
     async fn next(
         &mut self,
     ) -> Result<Option<impl Iterator<Item = LeaseKeepAliveResponse> + use<>>, Error> {
-        poll_fn(|context| self.poll_requests(context)).await;
+        poll_fn(|context| self.poll_requests(context, 0, BATCH_IDS_MAX)).await;
         if self.ids.is_empty() {
             return self.end.take().transpose().map(|_| None);
         }
         // As in etcd, the revision is from before the renewal.
         let header = self.member.current_header();
-        let ttls = self.renewer.renew(&self.ids).await?;
+        let (renewer, batch) = (self.renewer.clone(), self.ids.len().min(BATCH_IDS_MAX));
+        let batch = self.ids[..batch].to_vec();
+        let ttls = tokio::select! {
+            biased;
+            ttls = renewer.renew(&batch) => ttls?,
+            never = self.read_on() => match never {},
+        };
         let rest = self.ids.split_off(ttls.len().min(self.ids.len()));
         let renewed = std::mem::replace(&mut self.ids, rest).into_iter().zip(ttls);
         Ok(Some(renewed.map(move |(id, ttl)| LeaseKeepAliveResponse { header, id, ttl })))
+    }
+
+    /// Takes further requests while an answer is late, so that their leases do not expire behind it.
+    async fn read_on(&mut self) -> Infallible {
+        if !leads(&self.member) {
+            sleep(FORWARDED_TIME_MAX).await;
+        }
+        // The requests beyond the batch come first.
+        let mut extended = self.ids.len().min(BATCH_IDS_MAX);
+        loop {
+            poll_fn(|context| self.poll_requests(context, extended, WAITING_IDS_MAX)).await;
+            if extended == self.ids.len() {
+                return pending().await;
+            }
+            for ids in self.ids[extended..].chunks(BATCH_IDS_MAX) {
+                // The leader renews at once, but may answer late.
+                let _ = timeout(FORWARDED_TIME_MAX, self.renewer.extend(ids)).await;
+            }
+            extended = self.ids.len();
+        }
     }
 
     /// Returns the id of a lease if the caller may write all its keys.
@@ -64,16 +98,16 @@ impl KeepAlive {
         self.caller.check(member, |access| access.check_lease(store, Right::Write, id)).map(|_| id)
     }
 
-    /// Takes the requests that have arrived. Waits only if there is nothing to renew.
-    fn poll_requests(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        while self.end.is_none() && self.ids.len() < STREAM_IDS_MAX {
+    /// Takes the requests that have arrived. Waits until there are more than `known` ids, or no more can come.
+    fn poll_requests(&mut self, context: &mut Context<'_>, known: usize, limit: usize) -> Poll<()> {
+        while self.end.is_none() && self.ids.len() < limit {
             match self.requests.poll_next_unpin(context) {
                 Poll::Ready(Some(request)) => match request.and_then(|it| self.allowed(it.id)) {
                     Ok(id) => self.ids.push(id),
                     Err(error) => self.end = Some(Err(error)),
                 },
                 Poll::Ready(None) => self.end = Some(Ok(())),
-                Poll::Pending if self.ids.is_empty() => return Poll::Pending,
+                Poll::Pending if self.ids.len() == known => return Poll::Pending,
                 Poll::Pending => break,
             }
         }

@@ -11,7 +11,7 @@ use tracing::warn;
 
 impl State {
     /// Returns whether users or alarms may refuse an operation. It takes no lock.
-    pub(super) fn may_refuse(&self) -> bool {
+    pub(crate) fn may_refuse(&self) -> bool {
         self.auth_revision().is_some() || self.has_alarm.load(Ordering::Acquire)
     }
 

@@ -117,6 +117,28 @@ pub(crate) fn may_commit_early(data: &[u8]) -> bool {
     fields(data).all(|field| field.is_ok_and(|it| plain.contains(&tags::narrow(it.tag))))
 }
 
+/// What an entry may mean for the renewal of a lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LeaseEffect {
+    Grant(i64),
+    Revocation(i64),
+    /// It may turn an alarm or the authentication on or off, which can refuse later revocations.
+    Rules,
+}
+
+/// Returns what an entry may mean for the renewal of a lease. Decodes only grants and revocations.
+pub(crate) fn lease_effect(data: &Bytes) -> Option<LeaseEffect> {
+    let concerning =
+        [tags::LEASE_GRANT, tags::LEASE_REVOKE, tags::ALARM, tags::ENABLE, tags::DISABLE];
+    fields(data).flatten().find(|it| concerning.contains(&tags::narrow(it.tag)))?;
+    match read(data, 0).ok()? {
+        Meaning::Operation(_, Operation::LeaseGrant(it)) => Some(LeaseEffect::Grant(it.id)),
+        Meaning::Operation(_, Operation::LeaseRevoke(it)) => Some(LeaseEffect::Revocation(it.id)),
+        Meaning::Control(..) => Some(LeaseEffect::Rules),
+        _ => None,
+    }
+}
+
 /// Checks an entry without applying it.
 pub(crate) fn check(data: &Bytes) -> Result<(), Unsupported> {
     // A transaction is only measured, because a deep one needs a large stack.

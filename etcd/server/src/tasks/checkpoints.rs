@@ -1,13 +1,10 @@
 //! A leader writes to the log how long the leases still live. Otherwise each election starts their time anew.
 
 use crate::config::values::upkeep::gates::Gate;
-use crate::member::{Member, leadership, leases};
+use crate::member::leases::{self, CHECKPOINT_PERIOD as PERIOD};
+use crate::member::{Member, leadership};
 use crate::messages::LeaseCheckpoint;
-use std::time::Duration;
 use tokio::time::sleep;
-
-/// The time between two checkpoints, as in etcd. A lease with a shorter time to live gets none.
-const PERIOD: Duration = Duration::from_secs(300);
 
 pub(super) async fn run(member: &Member) {
     while member.config.upkeep.gates.is_on(Gate::LeaseCheckpoint) {
@@ -62,6 +59,7 @@ mod tests {
     use crate::member::tests::{listen, only_voter};
     use crate::messages::LeaseGrantRequest;
     use crate::state::Operation;
+    use std::time::Duration;
 
     #[tokio::test]
     async fn the_next_leader_goes_on_with_the_time_unless_the_lease_was_renewed() {
@@ -85,7 +83,7 @@ mod tests {
 
         write(&member, &ids).await;
         assert_eq!(store.checkpointed_leases(&ids), [1, 2]);
-        assert_eq!(leases::renew(&member, &[2], None).await, Ok(vec![9000]));
+        assert_eq!(leases::renew(&member, &[2]).await, Ok(vec![9000]));
         begin_term();
         let has_more = |id| remaining(&member, member.status().term, id).unwrap().1 > 200;
         assert_eq!(ids.map(has_more), [false, true, true]);

@@ -3,7 +3,7 @@
 mod beside_etcd;
 mod busy_store;
 
-use crate::support::{Cluster, Local, Member, http_send, until, wait};
+use crate::support::{Cluster, Local, Member, http_send, until, until_true, wait};
 use bytes::Bytes;
 use prost::Message;
 use raftwire::transport::{HttpHandler, HttpRequest, HttpResponse, ResponseFuture};
@@ -15,6 +15,7 @@ use raftwire_memberkit::client::Client;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
+use tokio::time::timeout;
 use tonic::Status;
 
 /// The peer port of a member.
@@ -114,7 +115,14 @@ const LONG: Duration = Duration::from_secs(60);
 
 #[test]
 fn a_leader_that_was_replaced_answers_nothing_from_its_memory() {
-    let (cluster, _) = start();
+    // Member 1 never steps down, and the others start no election by themselves.
+    let (cluster, _) = start_with(|config| {
+        config.pre_vote = false;
+        match config.id.0 {
+            1 => config.check_quorum = false,
+            _ => config.election_ticks = 10_000,
+        }
+    });
     let client = serve(&cluster[1], Duration::from_millis(300));
     assert_eq!(until("a renewal", || renew(&client, &[1]).ok()), [(1, 6000)]);
 
@@ -125,9 +133,15 @@ fn a_leader_that_was_replaced_answers_nothing_from_its_memory() {
     // A member that restarts forgets its leader.
     cluster.stop_member(3);
     cluster.start_member(3);
-    let leader = cluster.leader_of(&[2, 3]);
-    propose(&cluster[leader], &Operation::LeaseRevoke(LeaseRevokeRequest { id: 1 }));
-    assert!(renew(&client, &[1]).is_err());
+    let node = cluster[2].server().node;
+    until_true("member 2 leads", || {
+        node.campaign();
+        let has_won = node.wait_for(|status| status.role == Role::Leader);
+        wait(async { timeout(Duration::from_secs(1), has_won).await }).is_ok()
+    });
+    propose(&cluster[2], &Operation::LeaseRevoke(LeaseRevokeRequest { id: 1 }));
+    assert!(renew(&client, &[3]).is_err(), "the next leader may know this lease");
+    until_true("the last quorum is too old", || renew(&client, &[1]).is_err());
     let request = LeaseTimeToLiveRequest { id: 1, keys: false };
     let asked = client.call::<_, LeaseTimeToLiveResponse>("Lease/LeaseTimeToLive", request);
     assert!(wait(asked).is_err());
@@ -172,10 +186,7 @@ fn the_peer_port_answers_as_etcds_does() {
 
 #[test]
 fn a_follower_forwards_the_renewals_of_a_stream_together() {
-    // On a busy machine, slow heartbeats make a follower look far away. After its next tick, that follower
-    // sends batches even if it has got a 404. So a tick takes longer than this test.
-    // A much longer tick would extend the leases, because each lease lives at least 15 ticks.
-    let (cluster, port) = start_with(|config| config.tick = Duration::from_secs(300));
+    let (cluster, port) = start();
     let (_leader, follower) = (serve(&cluster[1], LONG), serve(&cluster[2], LONG));
     assert_eq!(renew(&follower, &[2]).unwrap(), [(2, 7000)]);
     let expected = [(1, 6000), (3, 0), (2, 7000)].repeat(1000);

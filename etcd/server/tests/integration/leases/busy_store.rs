@@ -1,13 +1,19 @@
 //! A leader whose store is locked for long, as during the deletion of many keys.
 
-use super::{LONG, ask, ask_renewal, ask_time_to_live, propose, serve, start};
-use crate::support::{leased_put, until_true};
+use super::{LONG, ask, ask_renewal, ask_time_to_live, propose, renew, serve, start};
+use crate::support::{Cluster, Local, leased_put, until_true, wait};
+use futures_util::{StreamExt, stream};
 use raftwire_etcd::kv::Operation;
+use raftwire_etcd::messages::*;
+use raftwire_memberkit::client::Client;
 use raftwire_mvcc::Store;
+use raftwire_mvcc::messages::DeleteRangeRequest;
 use std::sync::mpsc::channel;
 use std::thread::{self, Scope};
+use std::time::Duration;
+use tokio::sync::mpsc::unbounded_channel;
 
-/// Keeps all readers out of the store until the result is dropped. The lease 1 must have a key.
+/// Keeps all writers out of the store until the result is dropped. The lease 1 must have a key.
 fn lock<'scope>(scope: &'scope Scope<'scope, '_>, store: &'scope Store) -> impl Sized + use<> {
     let ((locked, is_locked), (unlock, is_unlocked)) = (channel(), channel::<()>());
     scope.spawn(move || {
@@ -17,15 +23,13 @@ fn lock<'scope>(scope: &'scope Scope<'scope, '_>, store: &'scope Store) -> impl 
         })
     });
     is_locked.recv().unwrap();
-    // New readers wait behind a writer.
-    scope.spawn(|| store.wake_watches());
     unlock
 }
 
-#[test]
-fn forwarded_requests_stop_neither_raft_nor_renewals() {
+/// Returns a cluster whose store can be locked, and a client of its leader.
+fn start_quietly() -> (Cluster<Local>, Client) {
     let (cluster, _) = start();
-    let _client = serve(&cluster[1], LONG);
+    let client = serve(&cluster[1], LONG);
     // No entry may be applied while the store is locked. So wait for the entry with the version, which the leader proposes by
     // itself.
     let has_version =
@@ -33,6 +37,78 @@ fn forwarded_requests_stop_neither_raft_nor_renewals() {
     until_true("a version", has_version);
     propose(&cluster[1], &Operation::Put(leased_put("key", 1)));
     until_true("a renewal", || ask_renewal(&cluster[1], 1).0 == 200);
+    (cluster, client)
+}
+
+/// Gives the leader an entry that it cannot apply until the result is dropped. The followers go on.
+fn hold_up<'scope>(
+    scope: &'scope Scope<'scope, '_>,
+    store: &'scope Store,
+    follower: &Local,
+) -> impl Sized + use<> {
+    let revision = store.revision();
+    propose(follower, &Operation::Put(leased_put("x", 0)));
+    until_true("the leader has the key", || store.revision() > revision);
+    let locked = lock(scope, store);
+    // Another thread than that of raft deletes a range.
+    let range = DeleteRangeRequest { key: "x".into(), range_end: "y".into(), ..Default::default() };
+    propose(follower, &Operation::DeleteRange(range));
+    locked
+}
+
+#[test]
+fn a_backlog_delays_no_renewal_and_hides_no_revocation() {
+    let (cluster, at_leader) = start_quietly();
+    let (at_follower, node) = (serve(&cluster[2], LONG), cluster[1].server().node);
+    thread::scope(|scope| {
+        let _held = hold_up(scope, node.machine().store(), &cluster[2]);
+        propose(&cluster[2], &Operation::LeaseRevoke(LeaseRevokeRequest { id: 2 }));
+        let before = node.ticks();
+        until_true("an election timeout has passed", || node.ticks() > before + 15);
+        for client in [&at_leader, &at_follower] {
+            assert_eq!(renew(client, &[2, 9, 1]).unwrap(), [(2, 0), (9, 0), (1, 6000)]);
+        }
+    });
+}
+
+#[test]
+fn a_renewal_counts_although_an_earlier_answer_of_its_stream_waits() {
+    let (cluster, at_leader) = start_quietly();
+    let (at_follower, node) = (serve(&cluster[2], LONG), cluster[1].server().node);
+    let (store, term) = (node.machine().store(), node.status().term);
+    let end_of = |id| store.lease_time_in(term, id, || Duration::ZERO).unwrap().1;
+    // The older leases may have extra time from the election, which hides a renewal.
+    for id in [5, 6] {
+        propose(&cluster[1], &Operation::LeaseGrant(LeaseGrantRequest { id, ttl: 9000 }));
+    }
+    for (client, new) in [(at_leader, 3), (at_follower, 4)] {
+        let (sender, mut ids) = unbounded_channel();
+        let requests = stream::poll_fn(move |context| ids.poll_recv(context));
+        let requests = requests.map(|id| LeaseKeepAliveRequest { id });
+        let mut responses = thread::scope(|scope| {
+            let held = hold_up(scope, store, &cluster[2]);
+            propose(&cluster[2], &Operation::LeaseGrant(LeaseGrantRequest { id: new, ttl: 8000 }));
+            sender.send(new).unwrap();
+            let responses = scope.spawn(|| wait(client.try_open("Lease/LeaseKeepAlive", requests)));
+            // The lease 5 may share the batch that waits. The lease 6 comes later for certain.
+            for id in [5, 6] {
+                let before = end_of(id);
+                sender.send(id).unwrap();
+                until_true("the lease lives longer", || end_of(id) > before);
+            }
+            drop(held);
+            responses.join().unwrap().unwrap()
+        });
+        for expected in [(new, 8000), (5, 9000), (6, 9000)] {
+            let renewed: LeaseKeepAliveResponse = wait(responses.message()).unwrap().unwrap();
+            assert_eq!((renewed.id, renewed.ttl), expected);
+        }
+    }
+}
+
+#[test]
+fn forwarded_requests_stop_neither_raft_nor_renewals() {
+    let (cluster, _client) = start_quietly();
     let node = cluster[1].server().node;
     let tick = || {
         let before = node.ticks();
@@ -40,6 +116,8 @@ fn forwarded_requests_stop_neither_raft_nor_renewals() {
     };
     thread::scope(|scope| {
         let _locked = lock(scope, node.machine().store());
+        // New readers wait behind a writer.
+        scope.spawn(|| node.machine().store().wake_watches());
         tick();
         scope.spawn(|| ask_time_to_live(&cluster[1], 1));
         scope.spawn(|| ask(&cluster[1], "GET /raftwire/running-hash/1", b""));

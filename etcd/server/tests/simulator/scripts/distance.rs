@@ -27,7 +27,6 @@ use tokio::time::sleep;
 async fn mean_ms(mut call: impl AsyncFnMut()) -> f64 {
     let mut sum = 0.0;
     for _ in 0..60 {
-        // After this pause, the leader no longer relies on an earlier confirmation.
         sleep(ms(130)).await;
         let begin = now();
         call().await;
@@ -57,10 +56,10 @@ fn a_far_follower_saves_a_round_trip_unless_a_member_takes_no_part() {
         let (one, more, two) = (0.8..1.4, 1.2..1.75, 1.7..2.5);
         let (members, early_commit, etcd_host, expected) = match case.seed % 5 {
             0 => (3, EarlyCommit::Auto, None, [one.clone(), one.clone(), one]),
-            1 => (5, EarlyCommit::Auto, None, [more.clone(), more.clone(), more]),
+            1 => (5, EarlyCommit::Auto, None, [more.clone(), more, one]),
             2 => (3, EarlyCommit::Off, None, [two, one.clone(), one]),
-            3 => (5, EarlyCommit::Off, None, [two, more.clone(), more]),
-            _ => (5, EarlyCommit::Auto, Some(5), [two.clone(), two.clone(), two]),
+            3 => (5, EarlyCommit::Off, None, [two, more, one]),
+            _ => (5, EarlyCommit::Auto, Some(5), [two.clone(), two, one]),
         };
         let plan = Plan { latency: ms(20), early_commit, etcd_host, ..Plan::quiet(members) };
         with_cluster(plan, async |cluster| {
@@ -260,7 +259,11 @@ fn a_leader_and_a_follower_of_five_answer_nothing() {
             let others: Vec<_> = followers[1..].iter().map(|it| it.number).collect();
             split(&[leader.number, followers[0].number], &others, async {
                 let [writer, reader] = &mut [client.clone(), client.clone()];
-                let answers = tokio::join!(renew(client, 1), reader.read("key", ""));
+                let late_renewal = async {
+                    sleep(ms(1050)).await;
+                    renew(client, 1).await
+                };
+                let answers = tokio::join!(late_renewal, reader.read("key", ""));
                 assert!(matches!(answers, (Err(_), Err(_))), "{answers:?}");
                 write(writer).await.unwrap_err();
             })
@@ -374,18 +377,26 @@ fn no_read_and_no_renewal_waits_for_a_backlog() {
 
 #[test]
 #[ignore = "it is slow without optimisation"]
-fn a_renewal_takes_as_long_as_a_read_if_the_quorum_is_farther_than_the_leader() {
-    run_seeds(1, |_| {
-        with_cluster(Plan { checks_all_receipts: false, ..plan(5) }, async |cluster| {
-            let (_, followers) = roles(cluster);
-            let client = &mut Client::at(cluster, followers[0].number);
-            grant(client, 1, 600).await;
-            network::with(|it| {
-                it.delays.extend(followers[1..].iter().map(|it| (it.number, ms(500))))
-            });
-            let read = mean_ms(async || assert!(!exists(client, "none").await)).await;
-            let renewal = mean_ms(async || assert_eq!(renew(client, 1).await.unwrap(), 600)).await;
-            assert!(renewal < read + 60.0, "a renewal takes {renewal:.0} ms, a read {read:.0} ms");
+fn a_renewal_waits_for_no_quorum_however_far_that_is() {
+    run_seeds(4, |case| {
+        let members = if case.seed % 2 == 0 { 3 } else { 5 };
+        let latency = ms(if case.seed % 4 < 2 { 20 } else { 65 });
+        with_cluster(Plan { latency, ..Plan::quiet(members) }, async |cluster| {
+            let (leader, followers) = roles(cluster);
+            grant(&mut Client::at(cluster, leader.number), 1, 600).await;
+            for (host, expected) in [(leader, -0.2..0.2), (followers[0], 0.8..1.4)] {
+                let client = &mut Client::at(cluster, host.number);
+                let local =
+                    RangeRequest { key: "none".into(), serializable: true, ..Default::default() };
+                let own = mean_ms(async || client.command("KV/Range", &local).await.unwrap()).await;
+                let renewal =
+                    mean_ms(async || assert_eq!(renew(client, 1).await.unwrap(), 600)).await;
+                let round_trips = (renewal - own) / 2000.0 / latency.as_secs_f64();
+                assert!(
+                    expected.contains(&round_trips),
+                    "a renewal takes {round_trips:.2} round trips"
+                );
+            }
         });
     });
 }
@@ -401,33 +412,6 @@ fn a_far_follower_renews_while_its_log_hangs() {
             grant(&mut Client::at(cluster, leader.number), 1, 600).await;
             let client = &mut Client::at(cluster, followers[0].number);
             assert_eq!(within(ms(700), "to renew", renew(client, 1)).await.unwrap(), 600);
-        });
-    });
-}
-
-#[test]
-#[ignore = "it is slow without optimisation"]
-fn a_far_follower_passes_on_no_renewal_of_a_lease_that_has_expired_since() {
-    run_seeds(4, |_| {
-        with_cluster(Plan { latency: ms(20), ..Plan::quiet(3) }, async |cluster| {
-            let (leader, followers) = roles(cluster);
-            let near = &mut Client::at(cluster, leader.number);
-            let mut far = Client { patience: ms(8000), ..Client::at(cluster, followers[0].number) };
-            sleep(ms(2000)).await;
-            grant(near, 1, 2).await;
-            // This opens the connections.
-            renew(&mut far, 1).await.unwrap();
-            hang(followers[0], Area::Log, ms(3600));
-            put(near, "leased", 1).await.unwrap();
-            // The leader answers at once, but the follower's read waits for the disk. The cut holds up the second request.
-            let renewal = spawn_local(async move { renew(&mut far, 1).await });
-            sleep(ms(100)).await;
-            cut(&[followers[0].number], &[leader.number], async {
-                sleep(ms(3200)).await;
-                assert!(!exists(near, "leased").await && !renewal.is_finished());
-            })
-            .await;
-            assert_eq!(renewal.await.unwrap().unwrap(), 0);
         });
     });
 }

@@ -22,6 +22,15 @@ use tokio::time::sleep;
 #[ignore = "it is slow without optimisation"]
 fn each_of_many_leases_ends_within_a_second_of_its_time() {
     run_on_three(2, "", async |cluster, _| {
+        // Without keys, these many calls at once need no threads.
+        let time_left = async |client: &mut Client, id| {
+            let request = LeaseTimeToLiveRequest { id, keys: false };
+            client
+                .call::<LeaseTimeToLiveResponse>("Lease/LeaseTimeToLive", &request)
+                .await
+                .unwrap()
+                .ttl
+        };
         let live = async |id: i64| {
             let (client, key) = (&mut Client::new(cluster), id.to_string());
             if id % 3 == 0 {
@@ -36,12 +45,12 @@ fn each_of_many_leases_ends_within_a_second_of_its_time() {
                 assert_eq!(renew(client, id).await.unwrap(), 4);
             }
             sleep(ms(2500)).await;
-            assert_eq!(lease(client, id).await.ttl, 1);
+            assert_eq!(time_left(client, id).await, 1);
             sleep(ms(1000)).await;
             assert!(exists(client, &key).await, "lease {id} has ended too early");
             sleep(ms(1500)).await;
             assert!(!exists(client, &key).await, "lease {id} ends too late");
-            assert_eq!((renew(client, id).await.unwrap(), lease(client, id).await.ttl), (0, -1));
+            assert_eq!((renew(client, id).await.unwrap(), time_left(client, id).await), (0, -1));
         };
         // Add a long lease, which must not delay the short ones. Renewing it waits until the leader has started lease timers.
         grant(&mut Client::new(cluster), 1000, 600).await;

@@ -1,0 +1,123 @@
+//! The grants and revocations that a leader has in its log, and has not applied yet.
+//!
+//! A faster follower may have answered them already. With this list, a renewal need not wait for other entries.
+
+use crate::state::entry::LeaseEffect;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+#[derive(Debug, Default)]
+pub(super) struct Unapplied {
+    /// The last applied entry. It changes before the client of that entry gets its answer.
+    applied: AtomicU64,
+    entries: Mutex<Entries>,
+}
+
+/// The entries of one term. Each is a part of the log in memory, so the log's limit bounds them.
+#[derive(Debug, Default)]
+struct Entries {
+    term: u64,
+    by_lease: BTreeMap<i64, Indexes>,
+    /// The index and the lease of each grant and revocation, oldest first.
+    order: VecDeque<(u64, i64)>,
+    /// The last entry that may change what is refused.
+    rules: u64,
+}
+
+/// The last grant and the last revocation of a lease, or 0.
+#[derive(Clone, Copy, Debug, Default)]
+struct Indexes {
+    grant: u64,
+    revocation: u64,
+}
+
+/// What the entries that are not applied yet will do to a lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fate {
+    Unchanged,
+    /// It is granted, unless it exists.
+    Granted,
+    /// The entry at this index revokes it, unless the present alarms or rights refuse that.
+    Revoked(u64),
+    /// Only applying the entries can tell.
+    Open,
+}
+
+impl Unapplied {
+    pub(super) fn set_applied(&self, index: u64) {
+        self.applied.store(index, Ordering::Release);
+    }
+
+    /// Notes an entry that the leader of `term` appends.
+    pub(super) fn add(&self, term: u64, index: u64, effect: LeaseEffect) {
+        let entries = &mut *self.entries();
+        if entries.term != term {
+            *entries = Entries { term, ..Entries::default() };
+        }
+        entries.forget(self.applied.load(Ordering::Acquire));
+        let (LeaseEffect::Grant(id) | LeaseEffect::Revocation(id)) = effect else {
+            entries.rules = index;
+            return;
+        };
+        let Indexes { grant, revocation } = entries.by_lease.entry(id).or_default();
+        *(if effect == LeaseEffect::Grant(id) { grant } else { revocation }) = index;
+        entries.order.push_back((index, id));
+    }
+
+    /// Call this before you look at the store. The store then has each entry that this answer leaves out.
+    pub(super) fn fate(&self, term: u64, id: i64) -> Fate {
+        let entries = self.entries();
+        let applied = self.applied.load(Ordering::Acquire);
+        let indexes = entries.by_lease.get(&id).filter(|_| entries.term == term);
+        let Indexes { grant, revocation } = indexes.copied().unwrap_or_default();
+        match (grant > applied, revocation > applied) {
+            (false, false) => Fate::Unchanged,
+            (true, false) => Fate::Granted,
+            (false, true) if entries.rules <= applied => Fate::Revoked(revocation),
+            (_, true) => Fate::Open,
+        }
+    }
+
+    fn entries(&self) -> MutexGuard<'_, Entries> {
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Entries {
+    fn forget(&mut self, applied: u64) {
+        while let Some(&(_, id)) = self.order.front().filter(|(index, _)| *index <= applied) {
+            self.order.pop_front();
+            if self.by_lease.get(&id).is_some_and(|it| it.grant.max(it.revocation) <= applied) {
+                self.by_lease.remove(&id);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use LeaseEffect::{Grant, Revocation, Rules};
+
+    #[test]
+    fn a_fate_follows_the_entries_that_are_left() {
+        let unapplied = Unapplied::default();
+        for (index, effect) in (1..).zip([Revocation(7), Grant(7), Rules, Revocation(8)]) {
+            unapplied.add(5, index, effect);
+        }
+        assert_eq!(unapplied.fate(6, 7), Fate::Unchanged, "those entries may have been replaced");
+        for (applied, expected) in [
+            (0, [Fate::Open, Fate::Open]),
+            (1, [Fate::Granted, Fate::Open]),
+            (3, [Fate::Unchanged, Fate::Revoked(4)]),
+            (4, [Fate::Unchanged; 2]),
+        ] {
+            unapplied.set_applied(applied);
+            assert_eq!([7, 8].map(|id| unapplied.fate(5, id)), expected);
+        }
+        unapplied.add(5, 5, Grant(9));
+        let entries = unapplied.entries();
+        assert_eq!((entries.by_lease.len(), entries.order.len()), (1, 1));
+    }
+}
