@@ -15,6 +15,7 @@ use crate::space::Space;
 use crate::store::{OnMiss, Store};
 use crate::sums::sum_of;
 use crate::tree::{Tree, bucket_header, open_bucket};
+use crate::write_back::WriteBack;
 use crate::{Batch, Error, File, Snapshot};
 use std::io::ErrorKind;
 use std::path::Path;
@@ -33,6 +34,8 @@ const CUT_BYTES_MIN: u64 = 1 << 20;
 const CUT_BYTES_MAX: u64 = 64 << 20;
 /// The most bytes that one system call cuts off the file. A disk that discards the freed blocks serves no other file meanwhile.
 const CUT_STEP_BYTES: u64 = 1 << 20;
+/// Above this [scale](WriteBack::scale), a defragmentation would spend most of its time in syncs.
+const SLOW_SCALE: usize = 4;
 
 /// The settings of a [`Database`].
 #[derive(Clone, Debug)]
@@ -96,6 +99,7 @@ struct Writer {
     sweep: Sweep,
     /// The editor's buffer, which is allocated once.
     buffer: Vec<u8>,
+    write_back: WriteBack,
     /// The seal of the last commit. It may be known although the file lacks it.
     seal: Seal,
     has_failed: bool,
@@ -127,6 +131,7 @@ impl Database {
         // If the sync of this page failed, only the system's cache has it, and another sync does not
         // write it.
         write_meta(&*file, &meta)?;
+        file.sync()?;
         let depth = if options.reads_ahead { Depth::Guesses } else { Depth::Headers };
         Self::at(file, meta, options, depth)
     }
@@ -189,6 +194,7 @@ impl Database {
             file_bytes,
             sweep: Sweep::default(),
             buffer: Vec::new(),
+            write_back: WriteBack::default(),
             seal: meta.seal,
             has_failed: false,
         };
@@ -251,7 +257,7 @@ impl Database {
         })
     }
 
-    /// Makes one step of a defragmentation, which writes about 8 MiB. Other commits may come between two steps.
+    /// Makes one step of a defragmentation, which writes about 8 MiB, or 32 MiB if syncs are slow. Other commits may come between two steps.
     ///
     /// In the end, the file is at most a few percent larger than a copy that bbolt would write.
     ///
@@ -273,6 +279,7 @@ impl Database {
             return Ok(Progress::Blocked);
         }
         let buckets = Tree::open(&self.store, self.store.page(before.meta.root, end)?, end)?;
+        state.has_slow_syncs = writer.write_back.scale() > SLOW_SCALE;
         let written = self
             .write(&mut writer, &before, false, |editor| state.step(editor, &self.store, &buckets));
         let is_full = matches!(&written, Err(Error::Io(it)) if it.kind() == ErrorKind::StorageFull);
@@ -290,7 +297,8 @@ impl Database {
         keeps_room: bool,
         edit: impl FnOnce(&mut Editor<'_>) -> Result<Option<u64>, Error>,
     ) -> Result<(), Error> {
-        let mut editor = Editor::new(&self.store, &mut writer.space, &mut writer.buffer);
+        let Writer { space, buffer, write_back, .. } = writer;
+        let mut editor = Editor::new(&self.store, space, buffer, write_back);
         let root = edit(&mut editor).and_then(|root| editor.flush().map(|()| root));
         let Editor { written, freed, has_failed, .. } = editor;
         writer.has_failed = has_failed;
@@ -321,8 +329,9 @@ impl Database {
         let (free_list, seal) = (NO_FREE_LIST, writer.seal);
         let meta = Meta { root, free_list, page_count, commit, seal, ..before.meta };
         writer.has_failed = true;
-        self.store.file.sync()?;
+        writer.write_back.sync(&*self.store.file)?;
         write_meta(&*self.store.file, &meta)?;
+        writer.write_back.sync(&*self.store.file)?;
         writer.has_failed = false;
 
         let used_pages = self.used_pages.load(Ordering::Relaxed) + page_sum(&written);
@@ -361,7 +370,8 @@ impl Database {
         writer.seal = Seal::Condemned;
         let meta = Meta { seal: writer.seal, ..self.current().meta };
         self.store.sums.report(meta.commit % 2, CONDEMNED);
-        write_meta(&*self.store.file, &meta)
+        write_meta(&*self.store.file, &meta)?;
+        Ok(self.store.file.sync()?)
     }
 
     /// Returns the first damage that a checksum has shown, or that the file is condemned.
@@ -496,11 +506,10 @@ fn change_buckets(
     editor.change_tree(buckets, roots)
 }
 
-/// Writes a meta page, and waits for the disk.
+/// Writes a meta page, without waiting for the disk.
 fn write_meta(file: &dyn File, meta: &Meta) -> Result<(), Error> {
     let (bytes, page) = meta.write();
-    file.write_at(&bytes, page * u64::from(meta.page_bytes))?;
-    Ok(file.sync()?)
+    Ok(file.write_at(&bytes, page * u64::from(meta.page_bytes))?)
 }
 
 /// Returns the newer valid meta page. Returns `None` if the creation of the file is incomplete.
@@ -550,8 +559,7 @@ fn create(file: &dyn File, page_bytes: u32) -> Result<Meta, Error> {
     let first = Meta { page_bytes, root, sequence: 0, free_list, page_count: 3, commit: 0, seal };
     let second = Meta { commit: 1, ..first };
     for meta in [first, second] {
-        let (bytes, page) = meta.write();
-        file.write_at(&bytes, page * u64::from(page_bytes))?;
+        write_meta(file, &meta)?;
     }
     file.sync()?;
     Ok(second)

@@ -24,6 +24,8 @@ use std::ops::Range;
 
 /// About how much a step writes. Other commits wait meanwhile.
 const STEP_BYTES: usize = 8 << 20;
+/// The same on a disk with slow syncs. The file may grow by a step.
+const SLOW_STEP_BYTES: usize = 32 << 20;
 /// How often the steps are halved if the disk is full.
 const HALVINGS_MAX: u32 = 3;
 /// The free space that may remain is the used space divided by `SLACK_PARTS`, but at least `SLACK_BYTES_MIN`.
@@ -40,6 +42,7 @@ const SLIDES_MAX: u32 = 2;
 #[non_exhaustive]
 pub struct Defragmentation {
     pub(crate) phase: Phase,
+    pub(crate) has_slow_syncs: bool,
     /// The nodes to move, by their first page. Other commits may have replaced some since.
     plan: BTreeMap<u64, Node>,
     /// How many fills since the last slide had a plan with all nodes that they could move.
@@ -141,7 +144,10 @@ impl Defragmentation {
     }
 
     fn step_bytes(&self) -> usize {
-        STEP_BYTES >> self.halvings.min(HALVINGS_MAX)
+        match self.halvings {
+            0 if self.has_slow_syncs => SLOW_STEP_BYTES,
+            halvings => STEP_BYTES >> halvings.min(HALVINGS_MAX),
+        }
     }
 
     fn fill(

@@ -2,6 +2,13 @@
 //!
 //! An fsync of the log may have to wait for all unsynced bytes on its disk. So a commit syncs in small steps.
 //! The steps grow with the commit: one that is large has fallen behind the log, and needs more of the disk.
+//!
+//! On a disk whose syncs are slow by themselves, small steps would spare the log little, and stall the commit.
+//! So the steps also grow with the *cost* of a sync: the time that it takes without any bytes to write.
+
+use crate::File;
+use std::io;
+use std::time::{Duration, Instant};
 
 const STEP_BYTES_MIN: usize = 256 << 10;
 const STEP_BYTES_MAX: usize = 2 << 20;
@@ -10,23 +17,62 @@ const STEP_PARTS: usize = 8;
 /// A step has at most so many writes, because each takes time on the disk, however short it is.
 const STEP_WRITES_MAX: usize = 64;
 
+/// The limits above are multiplied by the square of the cost in this unit: by 25 at 10 ms, and by 625 at 50 ms.
+const COST_UNIT: Duration = Duration::from_millis(2);
+/// What a slow disk needs for each write and each KiB of a step. The rest of a sync's time is its cost.
+const WRITE_TIME: Duration = Duration::from_micros(30);
+const KIB_TIME: Duration = Duration::from_micros(10);
+
 #[derive(Debug, Default)]
 pub(crate) struct WriteBack {
     synced_bytes: usize,
     step_bytes: usize,
     step_writes: usize,
+    cost: Duration,
+    /// The least cost that the last sync has shown.
+    last_cost_min: Duration,
 }
 
 impl WriteBack {
-    /// Counts a write of `bytes`. Returns whether a sync must come first.
-    pub(crate) fn must_sync_before(&mut self, bytes: usize) -> bool {
+    pub(crate) const fn begin_commit(&mut self) {
+        (self.synced_bytes, self.step_bytes, self.step_writes) = (0, 0, 0);
+    }
+
+    /// Returns how many times larger than on a fast disk a step may be.
+    pub(crate) fn scale(&self) -> usize {
+        let units = self.cost.as_micros() / COST_UNIT.as_micros();
+        usize::try_from(units).unwrap_or(usize::MAX).max(1).saturating_pow(2)
+    }
+
+    /// Returns whether a sync must come before the next write.
+    pub(crate) fn is_step_full(&self) -> bool {
         let bytes_max = (self.synced_bytes / STEP_PARTS).clamp(STEP_BYTES_MIN, STEP_BYTES_MAX);
-        let is_full = self.step_bytes >= bytes_max || self.step_writes >= STEP_WRITES_MAX;
-        if is_full {
-            *self = Self { synced_bytes: self.synced_bytes + self.step_bytes, ..Self::default() };
-        }
+        self.step_bytes / self.scale() >= bytes_max
+            || self.step_writes / self.scale() >= STEP_WRITES_MAX
+    }
+
+    pub(crate) const fn count_write(&mut self, bytes: usize) {
         (self.step_bytes, self.step_writes) = (self.step_bytes + bytes, self.step_writes + 1);
-        is_full
+    }
+
+    /// Runs a sync of `file`, and learns from its time.
+    #[expect(clippy::disallowed_methods, reason = "only the disk knows what a sync costs")]
+    pub(crate) fn sync(&mut self, file: &dyn File) -> io::Result<()> {
+        let begin = Instant::now();
+        file.sync()?;
+        self.end_step(begin.elapsed());
+        Ok(())
+    }
+
+    fn end_step(&mut self, took: Duration) {
+        let times = |time: Duration, count: usize| time * count.try_into().unwrap_or(u32::MAX);
+        let writing = times(WRITE_TIME, self.step_writes) + times(KIB_TIME, self.step_bytes >> 10);
+        let cost_min = took.saturating_sub(writing);
+        // A fast disk has a slow sync now and then. So only two in a row raise the cost.
+        self.cost = self.cost.max(cost_min.min(self.last_cost_min)).min(took);
+        self.last_cost_min = cost_min;
+        self.synced_bytes += self.step_bytes;
+        (self.step_bytes, self.step_writes) = (0, 0);
     }
 }
 
@@ -34,19 +80,48 @@ impl WriteBack {
 mod tests {
     use super::*;
 
-    /// Returns the number of writes in each of the full steps.
-    fn steps(writes: usize, bytes: usize) -> Vec<usize> {
-        let mut write_back = WriteBack::default();
-        let syncs = (0..writes).filter(|_| write_back.must_sync_before(bytes));
-        syncs.scan(0, |last, at| Some(at - std::mem::replace(last, at))).collect()
+    const MS: Duration = Duration::from_millis(1);
+
+    /// Returns the number of writes in each of the full steps. `time` gets the number of a step and its bytes.
+    fn steps(writes: usize, bytes: usize, time: impl Fn(usize, usize) -> Duration) -> Vec<usize> {
+        let (mut write_back, mut steps) = (WriteBack::default(), Vec::new());
+        for _ in 0..writes {
+            if write_back.is_step_full() {
+                steps.push(write_back.step_writes);
+                write_back.end_step(time(steps.len(), write_back.step_bytes));
+            }
+            write_back.count_write(bytes);
+        }
+        steps
     }
 
     #[test]
     fn steps_begin_small_and_grow_up_to_a_limit() {
-        assert_eq!(steps(64, 4096), []);
-        assert_eq!(steps(200, 512), [64; 3]);
-        let large = steps(1024, 64 << 10);
+        assert_eq!(steps(64, 4096, |_, _| MS), []);
+        assert_eq!(steps(200, 512, |_, _| MS), [64; 3]);
+        let large = steps(1024, 64 << 10, |_, _| MS);
         assert_eq!((&large[..9], large.last()), (&[4; 9][..], Some(&32)));
         assert!(large.is_sorted());
+    }
+
+    #[test]
+    fn neither_a_low_bandwidth_nor_single_slow_syncs_change_the_steps() {
+        let usual = steps(1024, 64 << 10, |_, _| MS);
+        let narrow = |_, bytes: usize| MS + MS * u32::try_from(bytes >> 17).unwrap();
+        assert_eq!(steps(1024, 64 << 10, narrow), usual);
+        assert_eq!(
+            steps(1024, 64 << 10, |step, _| if step % 2 == 0 { 99 * MS } else { MS }),
+            usual
+        );
+    }
+
+    #[test]
+    fn slow_syncs_get_large_steps_until_the_disk_is_fast_again() {
+        for (cost, steps_max) in [(20, 7), (50, 2), (150, 2)] {
+            let steps = steps(16_384, 4096, |_, _| cost * MS);
+            assert!(steps.len() <= steps_max, "{cost} ms: {steps:?}");
+        }
+        let recovered = steps(16_384, 4096, |step, _| if step <= 2 { 20 * MS } else { MS });
+        assert_eq!(recovered[3..5], [64; 2]);
     }
 }

@@ -1,9 +1,10 @@
 //! How much a database reads, writes and takes on the disk, for values of the sizes that etcd stores.
 
-use raftwire_bolt::{Batch, Database, Error, File, Options};
+use raftwire_bolt::{Batch, Database, Defragmentation, Error, File, Options, Progress};
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use std::{fs, io, mem};
 
 #[derive(Debug, Default)]
@@ -13,6 +14,7 @@ struct Counts {
     written_bytes: usize,
     unsynced_bytes: usize,
     unsynced_bytes_max: usize,
+    syncs: usize,
 }
 
 #[derive(Debug)]
@@ -20,6 +22,7 @@ struct Counted {
     file: fs::File,
     counts: Mutex<Counts>,
     fails_to_sync: AtomicBool,
+    has_slow_syncs: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -53,8 +56,13 @@ impl File for Shared {
         self.0.file.truncate(length)
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the disk is slow")]
     fn sync(&self) -> io::Result<()> {
-        self.0.counts.lock().unwrap().unsynced_bytes = 0;
+        let mut counts = self.0.counts.lock().unwrap();
+        (counts.unsynced_bytes, counts.syncs) = (0, counts.syncs + 1);
+        if self.0.has_slow_syncs.load(Relaxed) {
+            std::thread::sleep(Duration::from_millis(50));
+        }
         let fails = self.0.fails_to_sync.swap(false, Relaxed);
         if fails { Err(io::Error::other("the disk")) } else { Ok(()) }
     }
@@ -63,7 +71,8 @@ impl File for Shared {
 impl Counted {
     fn new() -> Arc<Self> {
         let file = tempfile::tempfile().unwrap();
-        Arc::new(Self { file, counts: Mutex::default(), fails_to_sync: false.into() })
+        let (fails_to_sync, has_slow_syncs) = (false.into(), false.into());
+        Arc::new(Self { file, counts: Mutex::default(), fails_to_sync, has_slow_syncs })
     }
 
     fn open(self: &Arc<Self>) -> Database {
@@ -121,6 +130,21 @@ fn a_lookup_takes_one_read_and_a_range_one_for_many_leaves() {
     assert_eq!(file.during(get).reads, 1);
     let reads = file.during(|| assert_eq!(count(&database), 1000)).reads;
     assert!(reads < 70, "{reads}");
+}
+
+#[test]
+fn a_disk_with_slow_syncs_gets_few_of_them() {
+    let file = Counted::new();
+    let database = file.open_with(|options| options.keeps_room = true);
+    file.has_slow_syncs.store(true, Relaxed);
+    let syncs = file.during(|| put(&database, 0..10_000, 6000)).syncs;
+    assert!(syncs <= 4, "{syncs} syncs while the database learns their cost");
+    assert_eq!(file.during(|| delete(&database, (0..10_000).filter(|key| key % 8 < 4))).syncs, 2);
+    assert_eq!(file.during(|| put(&database, 10_000..12_000, 6000)).syncs, 2);
+    let (mut state, size) = (Defragmentation::default(), database.size());
+    let syncs =
+        file.during(|| while database.defragment(&mut state).unwrap() != Progress::Done {}).syncs;
+    assert!(syncs <= 24 && database.size() < size * 3 / 4, "{syncs} syncs");
 }
 
 #[test]
