@@ -3,6 +3,7 @@
 use crate::counts::{Counts, Operations};
 use crate::error::{Error, unless_missed};
 use crate::hub::Hub;
+use crate::hub::queue::Reserve;
 use crate::lease::LeaseClock;
 use crate::loans::Loans;
 use crate::lock::{
@@ -82,6 +83,7 @@ pub(crate) struct Shared {
     pub(crate) allowance: AtomicUsize,
     pub(crate) options: Options,
     pub(crate) loans: Loans,
+    pub(crate) watch_reserve: Arc<Reserve>,
     pub(crate) counts: Arc<Counts>,
 }
 
@@ -215,6 +217,7 @@ impl Store {
             clock: Mutex::default(),
             allowance: AtomicUsize::new(usize::MAX),
             loans: Loans::default(),
+            watch_reserve: Arc::default(),
             counts: Arc::default(),
             options,
         };

@@ -122,8 +122,6 @@ errors! {
     Replaced = Unavailable "etcdserver: the database was replaced; try again";
     NoRoom = ResourceExhausted "etcdserver: too many requests";
     CopyEnded { cause: String } = ResourceExhausted "etcdserver: {cause}";
-    CopyStalled { reader: String } = FailedPrecondition
-        "etcdserver: the file cannot shrink, because {reader} has stalled; end that transfer, and defragment again";
     PagesHeld = FailedPrecondition
         "etcdserver: the file cannot shrink, because a long read holds its old pages; defragment again after that read";
 

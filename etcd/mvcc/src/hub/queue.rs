@@ -1,10 +1,11 @@
 //! The watches of one client, and the queue of responses to it.
 
 use crate::key_range::KeyRange;
-use crate::lock::{Mutex, MutexGuard, lock};
+use crate::lock::{AtomicUsize, Mutex, MutexGuard, lock};
 use crate::messages::{Event, EventType, ResponseHeader, WatchResponse};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::Waker;
 
 /// The size of queued events from which the watches of a client fall behind.
@@ -13,6 +14,11 @@ use std::task::Waker;
 /// full, although several queues may refer to the same event.
 const QUEUE_BYTES_MAX: usize = 4 << 20;
 
+/// A queue with fewer revisions than this may grow further, as long as the [`Reserve`] has room.
+///
+/// etcd keeps 128 responses of any size for a stream, and a few more on their way. No compaction takes those from its client.
+const RESERVED_REVISIONS: usize = 136;
+
 /// What an event takes in the queue, without the bytes that it refers to.
 const EVENT_BYTES: usize = size_of::<Item>();
 
@@ -20,8 +26,44 @@ const EVENT_BYTES: usize = size_of::<Item>();
 pub(crate) const NO_WATCH: i64 = -1;
 
 /// The watches of one client, and what it has not received yet.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Queue(Mutex<Client>);
+
+/// The memory that all queues together may take beyond [`QUEUE_BYTES_MAX`] each.
+#[derive(Debug, Default)]
+pub(crate) struct Reserve {
+    pub(crate) bytes_max: AtomicUsize,
+    taken_bytes: AtomicUsize,
+}
+
+/// The part of the reserve that one queue has taken.
+#[derive(Debug, Default)]
+struct Share {
+    reserve: Arc<Reserve>,
+    bytes: usize,
+}
+
+impl Share {
+    /// Takes or returns what a queue of this size needs.
+    fn fit(&mut self, queue_bytes: usize) {
+        let bytes = queue_bytes.saturating_sub(QUEUE_BYTES_MAX);
+        if bytes != self.bytes {
+            // The sum wraps around if the share shrinks.
+            self.reserve.taken_bytes.fetch_add(bytes.wrapping_sub(self.bytes), Relaxed);
+            self.bytes = bytes;
+        }
+    }
+
+    fn may_grow(&self) -> bool {
+        self.reserve.taken_bytes.load(Relaxed) < self.reserve.bytes_max.load(Relaxed)
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        self.fit(0);
+    }
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Client {
@@ -40,6 +82,7 @@ pub(crate) struct Client {
     items: VecDeque<Item>,
     /// The size of all items.
     bytes: usize,
+    share: Share,
     /// The last revision with an event for this client, and whether the queue was full then.
     revision: i64,
     was_full: bool,
@@ -107,6 +150,10 @@ pub(crate) enum Popped {
 }
 
 impl Queue {
+    pub(crate) fn new(reserve: Arc<Reserve>) -> Self {
+        Self(Mutex::new(Client { share: Share { reserve, bytes: 0 }, ..Client::default() }))
+    }
+
     pub(crate) fn lock(&self) -> MutexGuard<'_, Client> {
         lock(&self.0)
     }
@@ -124,7 +171,7 @@ impl Queue {
         // A watch gets all events of a revision from the queue, or all from the history.
         if client.revision != revision {
             client.revision = revision;
-            client.was_full = client.is_full();
+            client.was_full = client.is_full() && !client.may_use_reserve();
         }
         let Some(state) = client.watches.get_mut(&watch) else { return false };
         if client.was_full {
@@ -155,8 +202,23 @@ impl Client {
         self.bytes > QUEUE_BYTES_MAX
     }
 
+    fn may_use_reserve(&self) -> bool {
+        let mut last = 0;
+        let begins_revision = |item: &&Item| match item {
+            Item::Change(change) => std::mem::replace(&mut last, change.revision) != last,
+            Item::Response(_) => true,
+        };
+        self.share.may_grow()
+            && self.items.iter().filter(begins_revision).nth(RESERVED_REVISIONS - 1).is_none()
+    }
+
+    fn set_bytes(&mut self, bytes: usize) {
+        self.bytes = bytes;
+        self.share.fit(bytes);
+    }
+
     fn push(&mut self, item: Item) {
-        self.bytes += item.bytes();
+        self.set_bytes(self.bytes + item.bytes());
         self.items.push_back(item);
     }
 
@@ -180,7 +242,7 @@ impl Client {
     pub(crate) fn respond_first(&mut self, responses: Vec<WatchResponse>) {
         for response in responses.into_iter().rev() {
             let item = Item::Response(Box::new(response));
-            self.bytes += item.bytes();
+            self.set_bytes(self.bytes + item.bytes());
             self.items.push_front(item);
         }
     }
@@ -238,13 +300,13 @@ impl Client {
             match self.items.pop_front() {
                 Some(Item::Change(change)) => changes.push(change),
                 Some(Item::Response(response)) => {
-                    self.bytes -= bytes;
+                    self.set_bytes(self.bytes - bytes);
                     return Some(Popped::Response(response));
                 }
                 None => {}
             }
         }
-        self.bytes -= bytes;
+        self.set_bytes(self.bytes - bytes);
         if self.items.is_empty() {
             // Most watches are idle most of the time.
             self.items = VecDeque::new();
@@ -267,6 +329,7 @@ impl Client {
             dropped.insert(*watch, *revision);
             self.items.pop_back();
         }
+        self.share.fit(self.bytes);
         self.items.shrink_to_fit();
         dropped
     }
@@ -281,6 +344,7 @@ impl Client {
             }
             _ => true,
         });
+        self.share.fit(self.bytes);
         self.watches.remove(&id)
     }
 

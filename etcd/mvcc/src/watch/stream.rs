@@ -36,7 +36,14 @@ impl Store {
     /// Creates a stream of watches.
     #[must_use]
     pub fn watch_stream(&self) -> WatchStream {
-        WatchStream { store: self.clone(), queue: Arc::default(), pace: CatchUpPace::default() }
+        let queue = Arc::new(Queue::new(self.shared.watch_reserve.clone()));
+        WatchStream { store: self.clone(), queue, pace: CatchUpPace::default() }
+    }
+
+    /// Sets how much all streams together may queue beyond 4 MiB each, if their events are few but large. The default is 0.
+    #[doc(hidden)]
+    pub fn set_watch_reserve(&self, bytes: usize) {
+        self.shared.watch_reserve.bytes_max.store(bytes, Ordering::Relaxed);
     }
 }
 

@@ -106,6 +106,24 @@ fn a_client_that_does_not_read_holds_little_memory_and_misses_nothing() {
 }
 
 #[test]
+fn paused_clients_keep_as_many_large_events_as_in_etcd_while_the_reserve_lasts() {
+    let (store, _dir) = store();
+    store.set_watch_reserve(30 << 20);
+    // Returns how many events the first client gets after a compaction.
+    let kept = |clients: usize, puts: usize, bytes: usize| {
+        let streams: Vec<_> = (0..clients).map(|_| watching(&store, &[watch("a", 0)])).collect();
+        let value = Bytes::from(vec![b'x'; bytes]);
+        (0..puts).for_each(|_| _ = put(&store, "a", value.clone()));
+        store.compact(store.revision()).unwrap();
+        std::iter::from_fn(|| streams[0].next().unwrap()).map(|it| it.events.len()).sum::<usize>()
+    };
+    assert_eq!(kept(1, 40, 500_000), 40);
+    assert_eq!(kept(4, 40, 500_000), 25, "the clients share the reserve");
+    assert_eq!(kept(1, 60, 500_000), 60, "streams that end return their shares");
+    assert_eq!(kept(1, 200, 100_000), 136);
+}
+
+#[test]
 fn ends_a_watch_whose_revisions_are_compacted() {
     let (store, _dir) = store();
     for _ in 0..5 {

@@ -5,7 +5,7 @@ use crate::error::Error;
 use crate::member::Member;
 use crate::world::Incident;
 use raftwire_bolt::{Defragmentation, Progress};
-use raftwire_mvcc::Borrower;
+use raftwire_mvcc::Store;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
@@ -17,8 +17,6 @@ use tracing::{Instrument, info, warn};
 const BLOCKED_TIME_MAX: Duration = Duration::from_secs(10);
 const BLOCKED_POLL: Duration = Duration::from_millis(5);
 
-/// A copy of the database has stalled if nobody reads it for this long. etcdctl waits 5 s for the answer.
-const STALL_TIME: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(50);
 
 /// Takes `lock`, and then defragments.
@@ -50,7 +48,7 @@ async fn defragment(member: &Member) -> Result<(), Error> {
     let (mut state, mut progress) = (Defragmentation::default(), Progress::Advanced);
     let mut blocked_for = Duration::ZERO;
     while progress != Progress::Done {
-        wait_for_copies(|| store.borrowers()).await?;
+        wait_for_copies(store).await;
         if std::mem::replace(&mut replacements, store.replacements()) != replacements {
             state = Defragmentation::default();
         }
@@ -79,21 +77,12 @@ async fn defragment(member: &Member) -> Result<(), Error> {
     Ok(())
 }
 
-/// Waits until no backup and no snapshot for a follower holds pages, as etcd does. Fails if one of them has stalled.
-async fn wait_for_copies(borrowers: impl Fn() -> Vec<Borrower>) -> Result<(), Error> {
-    let mut seen: Vec<(Instant, Borrower)> = Vec::new();
-    loop {
-        let since = |new: &Borrower| seen.iter().find(|(_, old)| old == new).map(|(at, _)| *at);
-        let with_time = |new| (since(&new).unwrap_or_else(Instant::now), new);
-        let is_first = seen.is_empty();
-        seen = borrowers().into_iter().map(with_time).collect();
-        let Some((_, first)) = seen.first() else { return Ok(()) };
-        if is_first {
-            info!("defragmenting waits for {}", first.name);
-        }
-        if let Some((_, stalled)) = seen.iter().find(|(since, _)| since.elapsed() >= STALL_TIME) {
-            return Err(Error::CopyStalled { reader: stalled.name.clone() });
-        }
+/// Waits until no backup and no snapshot for a follower holds pages, as etcd does.
+async fn wait_for_copies(store: &Store) {
+    if let Some(first) = store.borrowers().first() {
+        info!("defragmenting waits for {}", first.name);
+    }
+    while !store.borrowers().is_empty() {
         sleep(POLL).await;
     }
 }
@@ -102,26 +91,26 @@ async fn wait_for_copies(borrowers: impl Fn() -> Vec<Borrower>) -> Result<(), Er
 mod tests {
     use super::*;
     use raftwire_bolt::Database;
-    use raftwire_mvcc::Store;
     use std::io::Read;
 
+    const PAUSE: Duration = Duration::from_secs(60);
+
     #[tokio::test(start_paused = true)]
-    async fn waits_for_a_slow_copy_and_names_a_stalled_one() {
+    async fn waits_for_a_copy_that_pauses() {
         let file = Box::new(tempfile::tempfile().unwrap());
         let database = Database::with_file(file, &Default::default()).unwrap();
         let store = Store::open(database, Default::default()).unwrap();
         let (mut slow, _) = store.freeze().reader("slow").unwrap();
         let read = async {
             while slow.read(&mut [0; 1000]).unwrap() > 0 {
-                sleep(STALL_TIME / 2).await;
+                sleep(PAUSE).await;
             }
         };
         let start = Instant::now();
-        let wait = async { wait_for_copies(|| store.borrowers()).await.map(|()| start.elapsed()) };
-        assert!(tokio::join!(wait, read).0.unwrap() > 5 * STALL_TIME);
-
-        let _stalled = store.freeze().reader("stalled").unwrap();
-        let error = wait_for_copies(|| store.borrowers()).await.unwrap_err();
-        assert_eq!(error, Error::CopyStalled { reader: "stalled".into() });
+        let wait = async {
+            wait_for_copies(&store).await;
+            start.elapsed()
+        };
+        assert!(tokio::join!(wait, read).0 > 10 * PAUSE);
     }
 }

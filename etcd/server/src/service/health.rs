@@ -63,13 +63,13 @@ impl Health {
         let condition = member.health.condition();
         match check {
             Check::Alive | Check::Read { .. } if condition.needs_restart => Err(Error::HungDisk),
-            Check::Read { serializable: false } if condition.hangs() => Err(Error::HungDisk),
             Check::Leader => member.status().leader.map(drop).ok_or(Error::NoLeader),
             Check::Alive => match self.read(true).await {
                 Err(Error::Damaged) => Ok(()),
                 read => read,
             },
-            Check::Read { serializable } => self.read(serializable).await,
+            // A client's read outlasts a hung disk. A probe gets its answer in time.
+            Check::Read { serializable } => member.in_time(self.read(serializable)).await?,
             Check::NonLearner => member.check_not_learner(),
             Check::DataCorruption if member.cluster().alarms.has(AlarmType::Corrupt) => {
                 Err(Error::Corrupt)

@@ -1,6 +1,6 @@
 //! Limits the events that wait for clients who do not read their watches.
 //!
-//! The store queues up to 4 MiB for each stream, and a member may have many thousands of streams.
+//! The store queues 4 MiB for each stream, and a member may have many thousands of streams.
 
 use super::Remote;
 use crate::member::{Member, run_blocking};
@@ -51,6 +51,7 @@ impl WatchQueues {
 
     /// Checks the streams again and again. It never returns.
     pub(crate) async fn run(&self, member: &Member) {
+        member.store().set_watch_reserve(self.bytes_max);
         loop {
             member.pause(CHECK_PERIOD).await;
             if !self.streams().is_empty() {

@@ -6,12 +6,12 @@
 //! | state | when | ready | alive |
 //! |---|---|---|---|
 //! | `Damaged` | the member has found damage. This state is final | no | yes |
-//! | `HungLog` | the disk hangs, and blocks raft's thread | no | yes |
-//! | `HungDatabase` | the disk hangs in an operation on `db` | no | yes |
+//! | `HungLog` | the disk hangs, and blocks raft's thread | if a read succeeds | yes |
+//! | `HungDatabase` | the disk hangs in an operation on `db` | if a read succeeds | yes |
 //! | `SlowLog` | the log [is slow](super::sync_times) | yes | yes |
 //! | well | otherwise | yes | yes |
 //!
-//! In any state, the member is not alive while `db` has hung for [`Limits::restart`].
+//! In any state, the member is neither ready nor alive while `db` has hung for [`Limits::restart`].
 //! Only `Damaged` refuses calls. A member with a `FullDisk` has stopped, so it has no state here.
 
 use super::Sickness;

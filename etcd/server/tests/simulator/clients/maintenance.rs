@@ -76,7 +76,7 @@ pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
 
 async fn defragment(client: &mut Client) -> Result<(), Status> {
     let done = client.command("Maintenance/Defragment", &()).await;
-    // A stalled backup or a long read may hold the pages.
+    // A long read may hold the pages.
     allow(done, |error| error.code() == Code::FailedPrecondition)
         .inspect(|()| count(Seen::Defragmentation))
 }

@@ -64,7 +64,8 @@ pub(super) async fn flood(
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_watch_that_is_not_read_holds_few_events_and_misses_none() {
-    run(1, 4, async |cluster| {
+    // Allows 4 MiB for the stream, and the reserve for large events.
+    run(1, 4 + 128, async |cluster| {
         let mut responses = Client::new(cluster).connect().await.unwrap().watch_key("k").await;
         flood(cluster, cluster.any_host(), PUTS, 1, true).await;
         let mut missing = PUTS;

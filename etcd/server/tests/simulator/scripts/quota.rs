@@ -15,6 +15,7 @@ use crate::scenario::with_cluster;
 use raftwire_etcd::messages::{LeaseGrantRequest, StatusResponse};
 use raftwire_mvcc::messages::PutRequest;
 use std::ops::Range;
+use tokio::time::sleep;
 use tonic::{Code, Status};
 
 const MIB: usize = 1 << 20;
@@ -119,16 +120,18 @@ fn a_full_database_stops_all_members_until_there_is_room_and_the_alarm_is_disarm
 
 #[test]
 #[ignore = "it is slow without optimisation"]
-fn defragmenting_names_a_stalled_backup_and_succeeds_after_it() {
+fn defragmenting_waits_for_a_backup_that_pauses() {
     run_seeds(1, |_| {
         run(1, 100, async |cluster, client| {
             fill(client, 0..8, MIB).await;
             let backup = begin_backup(cluster).await;
             free(client, 0..8).await;
-            let text = "cannot shrink, because a backup for 127.0.1.0:";
-            must_fail(client, "Maintenance/Defragment", (), text).await;
-            finish(backup).await.unwrap();
-            must_succeed(client, "Maintenance/Defragment", ()).await;
+            let patient = &mut Client { patience: ms(20_000), ..client.clone() };
+            tokio::join!(must_succeed(patient, "Maintenance/Defragment", ()), async {
+                sleep(ms(6000)).await;
+                assert!(file_mib(cluster).await >= 8);
+                finish(backup).await.unwrap();
+            });
             assert!(file_mib(cluster).await < 2);
         });
     });

@@ -4,7 +4,7 @@ use super::calls::{assert_refused, exists, grant, lease, must_succeed, put, rene
 use super::damage::{self, flip};
 use super::failover::under_load;
 use super::memory::flood;
-use super::{assert_of_runs, await_words, roles, run_seeds};
+use super::{assert_of_runs, await_words, roles, run_on_three, run_seeds};
 use crate::clients::keys::plain_put;
 use crate::cluster::events::{ELECTED, await_incident};
 use crate::cluster::{Client, Cluster, Host, http, until, within};
@@ -25,7 +25,7 @@ use raftwire_etcd::messages::{
 use raftwire_etcd::world::Incident;
 use raftwire_mvcc::messages::{RangeRequest, WatchResponse};
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 const SEEDS: u64 = 3;
 /// Within this time, a member must act on a sickness.
@@ -46,8 +46,10 @@ fn plan_for_floods() -> Plan {
     }
 }
 
+/// Returns whether a probe succeeds within half a second.
 async fn passes(host: &Host, probe: &str) -> bool {
-    http::exchange(host.number, "GET", probe).await.unwrap().contains(" 200 OK")
+    let answer = timeout(ms(500), http::exchange(host.number, "GET", probe)).await;
+    answer.is_ok_and(|it| it.unwrap().contains(" 200 OK"))
 }
 
 async fn has_metric(host: &Host, line: &str) -> bool {
@@ -185,6 +187,19 @@ fn a_leader_whose_database_hangs_hands_over_and_loses_no_lease() {
 
 #[test]
 #[ignore = "it is slow without optimisation"]
+fn a_member_is_ready_while_its_database_is_slow_and_reads_succeed() {
+    run_on_three(2, "", async |cluster, _| {
+        let host = roles(cluster).1[0];
+        hang(host, Area::State, ms(5000));
+        write(&mut Client::at(cluster, host.number)).await.unwrap();
+        sleep(GOAL).await;
+        assert!(has_cause(host, "hung_database").await);
+        assert!(passes(host, "/readyz").await && passes(host, "/health").await);
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
 fn a_leader_that_cannot_apply_entries_hands_over_and_lets_its_writes_wait() {
     run_seeds(1, |_| {
         with_cluster(plan_for_floods(), async |cluster| {
@@ -277,7 +292,6 @@ fn a_follower_whose_log_hangs_renews_leases_and_keeps_its_streams() {
     run_seeds(2, |case| {
         with_cluster(Plan::quiet(3), async |cluster| {
             let (leader, followers) = roles(cluster);
-            // A far follower renews in another way.
             network::with(|it| it.delays.insert(leader.number, ms(case.seed % 2 * 40)));
             let client = &mut patient_client(cluster, followers[0]).await;
             under_load(cluster, &followers, sleep(GOAL)).await;
@@ -611,7 +625,7 @@ fn a_renewal_at_a_hung_leader_outlasts_the_request_timeout() {
             grant(client, 1, 60).await;
             hang(leader, Area::Log, ms(10_000));
             // The member notices the stall only when it writes.
-            let _ = write(&mut Client { patience: ms(500), ..client.clone() }).await;
+            let _ = write(&mut Client { patience: ms(1500), ..client.clone() }).await;
             assert_eq!(renew(client, 1).await.unwrap(), 60);
         });
     });
