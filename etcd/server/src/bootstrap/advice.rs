@@ -49,6 +49,12 @@ pub(super) fn with_advice(error: &NodeError, is_alone: Option<bool>, remains: Re
                 member/snap/db away, and start again. The member then rebuilds the database. Only if \
                 that fails, restore a backup. See docs/damage.md"
             }
+            Some(true) if remains == Remains::UnprovenLog => {
+                "This is the only member: keep the directory, and restore a backup into a new one \
+                (`etcdutl snapshot restore`). Its log has no witness, so it may have lost its end. \
+                Without a recent backup, start on a copy of the directory without member/snap/db, \
+                and check the data. See docs/damage.md"
+            }
             Some(true) if has_database && is_in_log(error) => {
                 "This is the only member: keep the directory, and restore a backup into a new one \
                 (`etcdutl snapshot restore`). Without a recent backup, give that command the file \

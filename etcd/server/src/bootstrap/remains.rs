@@ -17,6 +17,8 @@ pub(super) enum Remains {
     Unknown,
     /// A start can rebuild the database from the log.
     WholeLog,
+    /// The same, but the log has no witness. So it may have lost its end.
+    UnprovenLog,
     IntactDatabase,
     /// etcd has written the database last, so it has no checksums.
     UncheckedDatabase,
@@ -30,8 +32,11 @@ impl Remains {
             && is_about(&dir.database, error)
         {
             // A member of a larger cluster mends itself, or is replaced.
-            let can_rebuild = dir.is_alone == Some(true) && has_whole_log(dir);
-            return if can_rebuild { Self::WholeLog } else { Self::Unknown };
+            return match (dir.is_alone == Some(true)).then(|| log_since_founding(dir)).flatten() {
+                Some(log) if log.has_witness => Self::WholeLog,
+                Some(_) => Self::UnprovenLog,
+                None => Self::Unknown,
+            };
         }
         match verify_database(dir) {
             Ok(remains) => remains,
@@ -41,16 +46,17 @@ impl Remains {
     }
 }
 
-/// Returns whether a start without a database would apply all entries since the founding.
-fn has_whole_log(dir: &DataDir) -> bool {
-    let Ok(log) = Log::read(&*dir.disk, &dir.wal, 0) else { return false };
+/// Returns the log if a start without a database would apply all entries since the founding.
+fn log_since_founding(dir: &DataDir) -> Option<Log> {
+    let log = Log::read(&*dir.disk, &dir.wal, 0).ok()?;
     // Unlike `Log`, this fails at a malformed snapshot or hard state.
-    let Ok(snapshots) = wal::usable_snapshots(&*dir.disk, &dir.wal) else { return false };
-    log.first == 1
+    let snapshots = wal::usable_snapshots(&*dir.disk, &dir.wal).ok()?;
+    let is_usable = log.first == 1
         && log.last >= log.commit
         && log.loss.is_none()
         && log.refused.is_empty()
-        && snapshots.iter().all(|snapshot| snapshot.index == 0)
+        && snapshots.iter().all(|snapshot| snapshot.index == 0);
+    is_usable.then_some(log)
 }
 
 fn verify_database(dir: &DataDir) -> io::Result<Remains> {

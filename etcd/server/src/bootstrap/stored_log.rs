@@ -40,6 +40,7 @@ pub(super) struct Log {
     pub(super) loss: Option<WalError>,
     /// Whether the lost records may be those that a running member wrote while it was copied.
     pub(super) is_short_copy: bool,
+    pub(super) has_witness: bool,
     /// The changes of members, with their indexes.
     changes: Vec<(u64, ConfChange)>,
 }
@@ -85,6 +86,7 @@ impl Log {
             false => reader.loss(disk, dir)?,
         };
         log.is_short_copy = log.loss.is_some() && reader.is_short_copy(disk, dir)?;
+        log.has_witness = reader.has_witness(disk, dir)?;
         let changes = log.changes.iter().map(|(index, _)| *index);
         let mut changes = changes.filter(|index| *index > applied && *index <= commit);
         log.unapplied.last_change = changes.next_back().unwrap_or(0);

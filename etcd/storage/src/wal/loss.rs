@@ -67,6 +67,16 @@ impl WalReader {
         Ok(rest.loss.map(|(error, _)| error))
     }
 
+    /// Returns whether the log has a witness of its own, without which a lost end looks like a torn write.
+    ///
+    /// # Errors
+    ///
+    /// [`WalError::Disk`].
+    #[doc(hidden)]
+    pub fn has_witness(&self, disk: &dyn Disk, dir: &Path) -> Result<bool, WalError> {
+        Ok(witness::read(disk, dir, &self.seen().metadata)?.is_some())
+    }
+
     /// Returns whether the log is a copy, and only its witness shows a loss.
     ///
     /// That happens if the witness of a running member was copied after its segments.

@@ -132,6 +132,14 @@ fn a_complete_log_rebuilds_the_database_as_advised() {
 }
 
 #[test]
+fn a_log_without_its_witness_is_not_called_complete() {
+    let site = with_changed_value(&[]);
+    fs::remove_file(site.data_dir().join("member/wal").join(WITNESS_NAME)).unwrap();
+    let output = assert_refused(&site, &["may have lost its end", "restore a backup"]);
+    assert!(!output.contains("complete"), "{output}");
+}
+
+#[test]
 fn a_log_with_a_snapshot_gets_no_advice_to_rebuild_the_database() {
     let site = with_changed_value(&["--snapshot-count=5"]);
     let output = assert_refused(&site, &["restore a backup"]);
