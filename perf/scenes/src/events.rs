@@ -22,8 +22,10 @@ const STEP_TIME_MAX: Duration = Duration::from_secs(10);
 /// Causes an event, and returns when it is over.
 pub(crate) fn cause(run: &Run<'_>, event: Event) -> Result {
     let (member, length) = (&run.members[event.member], event.length);
-    let needs_process =
-        !matches!(event.kind, Kind::Cut(_) | Kind::Burst { .. } | Kind::Replace { .. });
+    let needs_process = !matches!(
+        event.kind,
+        Kind::Cut(_) | Kind::Burst { .. } | Kind::Job(_) | Kind::Replace { .. }
+    );
     let _turn = needs_process.then(|| lock(&member.turn));
     // An earlier event may have ended the process.
     let process_id =
@@ -61,6 +63,13 @@ pub(crate) fn cause(run: &Run<'_>, event: Event) -> Result {
         Kind::Burst { puts, bytes } => {
             run.order(
                 &json!({"op": "burst", "client": member.name, "count": puts, "bytes": bytes}),
+            )?;
+            sleep(length);
+        }
+        Kind::Job(job) => {
+            let (job, pause_ms) = (format!("{job:?}"), length.as_millis());
+            run.order(
+                &json!({"op": "job", "client": member.name, "job": job, "period_ms": pause_ms}),
             )?;
             sleep(length);
         }

@@ -64,8 +64,8 @@ impl Figures {
             }
             add(Measure::Failed, calls, calls["failed"].as_u64()?, &calls["error"]);
             add(Measure::Longest, calls, calls["longest_ms"].as_u64()?, none);
-            // Watches and bursts wait for other calls, so their usual wait is not compared.
-            if calls["kind"] != "watch" && calls["kind"] != "burst" {
+            // Watches, bursts and jobs wait for other calls, so their usual wait is not compared.
+            if !["watch", "burst", "job"].contains(&calls["kind"].as_str()?) {
                 add(Measure::Usual, calls, calls["usual_ms"].as_u64()?, none);
             }
         }

@@ -182,6 +182,11 @@ impl<'a> Run<'a> {
         self.order(
             &json!({"op": "fill", "client": "m0", "count": count, "bytes": DATA_VALUE_BYTES}),
         )?;
+        for event in &self.scene.events {
+            if let Kind::Job(job) = event.kind {
+                self.order(&json!({"op": "prepare", "client": "m0", "job": format!("{job:?}")}))?;
+            }
+        }
         for member in self.founders() {
             patiently(SET_UP_TIME_MAX, || member.revision(false))?;
             if self.scene.has(|it| matches!(it, Kind::Damage { .. })) {
@@ -199,8 +204,12 @@ impl<'a> Run<'a> {
                 "client": client,
                 "period_ms": load.period_ms,
                 "lease_seconds": load.lease_seconds,
+                "count": load.stream_leases,
                 "require_leader": load.watches_require_leader,
             }))?;
+        }
+        if load.serial_leases > 0 {
+            self.order(&json!({"op": "serial", "client": "m0", "count": load.serial_leases, "lease_seconds": 10}))?;
         }
         let bytes = load.large_value_bytes;
         if let Some(period_ms) = (1000 * bytes).checked_div(load.large_bytes_per_s) {

@@ -46,6 +46,10 @@ pub(crate) struct Load {
     pub(crate) period_ms: u64,
     pub(crate) timeout_ms: u64,
     pub(crate) lease_seconds: u64,
+    /// How many leases each client keeps alive on its stream.
+    pub(crate) stream_leases: u64,
+    /// How many leases of 10 s a client of the leader renews, one call after the other.
+    pub(crate) serial_leases: u64,
     pub(crate) watches_require_leader: bool,
     /// The command of etcd through which one more client connects.
     pub(crate) balancer: Option<&'static str>,
@@ -86,6 +90,7 @@ pub(crate) enum Kind {
         puts: u64,
         bytes: u64,
     },
+    Job(Job),
     Join {
         is_learner: bool,
     },
@@ -93,6 +98,21 @@ pub(crate) enum Kind {
     Replace {
         members: usize,
     },
+}
+
+/// Work of a client that raftwire does in another way than etcd. `jobs.go` has the sizes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Job {
+    /// Transactions of many values, after compactions have left small gaps in `db`.
+    LargeTransactions,
+    /// Transactions with conditions on many keys, which take long to apply.
+    SlowTransactions,
+    /// A watcher reads nothing during large puts and a compaction.
+    PausedWatch,
+    Defragmentation,
+    /// A backup pauses for the length of the event.
+    PausedBackup,
+    DefragmentationDuringBackup,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,6 +135,7 @@ pub(crate) enum Cut {
 const BYTES_PER_MEGABIT: u64 = 125_000;
 const PATIENCE_MAX: Duration = Duration::from_secs(180);
 const BURST_TIME_MAX: Duration = Duration::from_secs(10);
+const JOB_TIME: Duration = Duration::from_secs(20);
 /// `clients.go` has so many puts of a burst under way at once.
 const BURST_WRITERS: u64 = 32;
 const FIREWALLS: [&str; 8] =
@@ -136,6 +157,8 @@ impl Scene {
             period_ms: pick(rng, [400, 700]),
             timeout_ms: pick(rng, [5000, 10_000]),
             lease_seconds: pick(rng, [5, 10]),
+            stream_leases: pick(rng, [1, 5, 5, 100]),
+            serial_leases: pick(rng, [0, 0, 200]),
             watches_require_leader: rng.bool(),
             balancer: pick(rng, [None, None, Some("gateway"), Some("grpc-proxy")]),
             data_bytes: sometimes(rng, 4, Quantity::Data).max(256 << 10),
@@ -143,7 +166,12 @@ impl Scene {
             large_bytes_per_s: pick(rng, [0, 0, 200_000]),
         };
         let mut scene = Self { seed, members, links, way, load, events: Vec::new() };
-        let count = pick(rng, [1, 1, 2]);
+        match rng.u8(..20) {
+            0..4 if members < 5 => scene.draw_job(rng),
+            4 => scene.slow_down_all(rng),
+            _ => {}
+        }
+        let count = if scene.events.is_empty() { pick(rng, [1, 1, 2]) } else { 0 };
         while scene.events.len() < count {
             let event = scene.draw_event(rng);
             scene.events.extend(event);
@@ -194,6 +222,30 @@ impl Scene {
         Some(Event { at, member, kind, length })
     }
 
+    /// Gives all members a cloud disk for a while.
+    fn slow_down_all(&mut self, rng: &mut Rng) {
+        let kind = Kind::Slow { files: Files::All, sync_ms: pick(rng, [10, 50, 150, 150]) };
+        let slow = |member| Event { at: Duration::ZERO, member, kind, length: JOB_TIME };
+        self.events.extend((0..self.members).map(slow));
+    }
+
+    fn draw_job(&mut self, rng: &mut Rng) {
+        use Job::*;
+        let upkeep = pick(rng, [Defragmentation, PausedBackup, DefragmentationDuringBackup]);
+        let job = pick(rng, [LargeTransactions, SlowTransactions, PausedWatch, upkeep, upkeep]);
+        if job == LargeTransactions || (job != SlowTransactions && rng.bool()) {
+            self.slow_down_all(rng);
+        }
+        // A narrow link would hide what the job costs.
+        self.links.megabits = None;
+        let length = match job {
+            LargeTransactions | SlowTransactions | Defragmentation => JOB_TIME,
+            _ => Duration::from_millis(Quantity::Outage.draw(rng)).min(BURST_TIME_MAX),
+        };
+        let (at, member) = (Duration::from_secs(1), rng.usize(..self.members));
+        self.events.push(Event { at, member, kind: Kind::Job(job), length });
+    }
+
     /// Draws many small puts, or large ones that keep a link busy for `length`.
     fn draw_burst(&mut self, rng: &mut Rng, length: Duration) -> Kind {
         if rng.u8(..8) == 0 {
@@ -224,9 +276,11 @@ impl Scene {
         self.events.iter().any(|event| is_wanted(event.kind))
     }
 
-    /// Returns whether the scene writes too much to keep its files in memory.
+    /// Returns whether the scene writes too much to keep its files in memory, or keeps the processors busy.
     pub(crate) fn is_heavy(&self) -> bool {
-        self.load.data_bytes > 32 << 20 || self.load.large_bytes_per_s > 1 << 20
+        self.load.data_bytes > 32 << 20
+            || self.load.large_bytes_per_s > 1 << 20
+            || self.has(|it| matches!(it, Kind::Job(job) if job != Job::PausedWatch))
     }
 
     /// Returns how long a run waits for all members to serve after the events.
@@ -276,7 +330,7 @@ mod tests {
     #[test]
     fn a_hundred_seeds_draw_each_kind_of_event() {
         let events = (0..100).flat_map(|seed| Scene::draw(seed).events);
-        assert_eq!(events.map(|it| discriminant(&it.kind)).collect::<HashSet<_>>().len(), 10);
+        assert_eq!(events.map(|it| discriminant(&it.kind)).collect::<HashSet<_>>().len(), 11);
     }
 
     #[test]

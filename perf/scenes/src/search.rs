@@ -100,7 +100,7 @@ impl Search<'_> {
             ours.push(both.1);
             let mut findings = worse(&ours, &etcd);
             findings.retain(|it| {
-                is_comparable(scene, &it.key, &etcd) && wanted::row(scene, it, &etcd).is_none()
+                is_comparable(scene, &it.key, &etcd) && wanted::row(scene, it).is_none()
             });
             // Report a member that never recovers, even if etcd does not recover either.
             // Mixed clusters are exempt, because their etcd members may be the cause.
@@ -123,7 +123,7 @@ impl Search<'_> {
             lines = vec![format!("worse in only {round} of {} runs: {first}", round + 1)];
         }
         let rows: BTreeSet<_> =
-            worse(&ours, &etcd).iter().filter_map(|it| wanted::row(scene, it, &etcd)).collect();
+            worse(&ours, &etcd).iter().filter_map(|it| wanted::row(scene, it)).collect();
         lines.extend(rows.iter().map(|row| format!("wanted: {row}")));
         let gains = worse(&etcd, &ours);
         lines.extend(gains.first().map(|it| format!("etcd is worse: {it}")));

@@ -1,13 +1,12 @@
 //! The differences from etcd that raftwire wants. `docs/scenes.md` has their reasons.
 
-use crate::figures::{Difference, Figures, Key, Measure};
+use crate::figures::{Difference, Key, Measure};
 use crate::scene::{Event, Files, Kind, Scene};
 
-/// Gets a scene, a difference in it, and the runs of etcd.
-type Covers = fn(&Scene, &Difference, &[Figures]) -> bool;
+/// Gets a scene, and a difference in it.
+type Covers = fn(&Scene, &Difference) -> bool;
 
-const WANTED: [(&str, Covers); 5] = [
-    ("a renewal asks a quorum", renewal_asks_quorum),
+const WANTED: [(&str, Covers); 4] = [
     ("a leader whose log hangs ends the watches that ask for a leader", hung_leader_ends_watches),
     ("a stream that is silent for 5 s ends", silent_stream_ends),
     ("a damaged member answers no call until it is mended", damaged_member_refuses),
@@ -15,49 +14,11 @@ const WANTED: [(&str, Covers); 5] = [
 ];
 
 /// Returns the name of the row that covers a difference.
-pub(crate) fn row(
-    scene: &Scene,
-    difference: &Difference,
-    etcd: &[Figures],
-) -> Option<&'static str> {
-    WANTED.iter().find(|(_, covers)| covers(scene, difference, etcd)).map(|it| it.0)
+pub(crate) fn row(scene: &Scene, difference: &Difference) -> Option<&'static str> {
+    WANTED.iter().find(|(_, covers)| covers(scene, difference)).map(|it| it.0)
 }
 
-/// A renewal may wait as long as a linearizable read of etcd does, because that asks a quorum too.
-fn renewal_asks_quorum(scene: &Scene, difference: &Difference, etcd: &[Figures]) -> bool {
-    let Difference { key, worse, better, .. } = difference;
-    let read_at = |client: &str, measure| {
-        let key = Key { measure, client: client.into(), call: "read".into() };
-        etcd.iter().filter_map(|it| Some(it.0.get(&key)?.0)).max()
-    };
-    // A read may also wait for its own member's disk. So count its wait only as far as reads at the leader wait too.
-    let read = |measure| {
-        [&key.client, "m0"].iter().filter_map(|it| read_at(it, measure)).min().unwrap_or(0)
-    };
-    match key.measure {
-        Measure::LostLeases => {
-            // The client renews after a third of the lease's time.
-            let left_ms = scene.load.lease_seconds * 2000 / 3;
-            // A busy link delays etcd's reads too, but must not cost a lease.
-            let has_fault = scene.has(|it| {
-                !matches!(it, Kind::Burst { .. } | Kind::Join { .. } | Kind::Replace { .. })
-            });
-            has_fault && read(Measure::Longest) > left_ms
-        }
-        _ if key.call != "renewal" => false,
-        Measure::Usual => {
-            u128::from(*worse)
-                <= u128::from(key.measure.tolerated(*better)) + scene.links.round_trip.as_millis()
-        }
-        measure => *worse <= measure.tolerated(read(measure)),
-    }
-}
-
-fn hung_leader_ends_watches(
-    scene: &Scene,
-    Difference { key, .. }: &Difference,
-    _: &[Figures],
-) -> bool {
+fn hung_leader_ends_watches(scene: &Scene, Difference { key, .. }: &Difference) -> bool {
     let hangs =
         |it: &Event| it.member == 0 && matches!(it.kind, Kind::Stall(Files::Log | Files::All));
     let has_ended = key.call == "watch" && key.measure == Measure::Failed && may_use(key, 0);
@@ -68,7 +29,7 @@ fn hung_leader_ends_watches(
 }
 
 /// Covers the writes that a follower has forwarded before it misses its leader, which takes at most 2 s.
-fn silent_stream_ends(scene: &Scene, difference: &Difference, _: &[Figures]) -> bool {
+fn silent_stream_ends(scene: &Scene, difference: &Difference) -> bool {
     let (Difference { key, worse, better, .. }, load) = (difference, &scene.load);
     let forwarded = match key.call.as_str() {
         "put" => 2000_u64.div_ceil(load.period_ms),
@@ -87,7 +48,6 @@ fn silent_stream_ends(scene: &Scene, difference: &Difference, _: &[Figures]) -> 
 fn damaged_member_refuses(
     scene: &Scene,
     Difference { key, worse, better, .. }: &Difference,
-    _: &[Figures],
 ) -> bool {
     let mut damaged = scene.events.iter().filter(|it| matches!(it.kind, Kind::Damage { .. }));
     // While a second event makes another voter unavailable, the damaged member keeps voting and cannot mend itself.
@@ -103,11 +63,7 @@ fn damaged_member_refuses(
     is_covered && damaged.any(|event| may_use(key, event.member))
 }
 
-fn damaged_member_is_alone(
-    scene: &Scene,
-    Difference { key, .. }: &Difference,
-    _: &[Figures],
-) -> bool {
+fn damaged_member_is_alone(scene: &Scene, Difference { key, .. }: &Difference) -> bool {
     let is_damaged = scene.has(|it| matches!(it, Kind::Damage { .. }));
     scene.members == 1 && is_damaged && key.measure != Measure::Unfounded
 }
@@ -121,7 +77,7 @@ fn may_use(key: &Key, member: usize) -> bool {
 mod tests {
     use super::*;
     use crate::figures::tests::failing;
-    use crate::figures::worse;
+    use crate::figures::{Figures, worse};
 
     #[test]
     fn the_manual_has_each_row() {
@@ -129,28 +85,6 @@ mod tests {
         for (name, _) in WANTED {
             assert!(page.contains(&format!("| {name} |")), "{name}");
         }
-    }
-
-    #[test]
-    fn a_lost_lease_is_wanted_only_if_a_fault_takes_the_quorum_for_long() {
-        let lost = worse(&[failing("m1", "lease", 1)], &[failing("m1", "lease", 0)]);
-        let is_wanted = |kind, at_leader, at_follower| {
-            let mut scene = Scene::draw(0);
-            scene.events = vec![Event { kind, ..scene.events[0] }];
-            scene.load.lease_seconds = 5;
-            let reads = [("m0", at_leader), ("m1", at_follower)].map(|(client, ms)| {
-                (
-                    Key { measure: Measure::Longest, client: client.into(), call: "read".into() },
-                    (ms, String::new()),
-                )
-            });
-            renewal_asks_quorum(&scene, &lost[1], &[Figures(reads.into())])
-        };
-        let stall = Kind::Stall(Files::Log);
-        assert!(is_wanted(stall, 15_000, 15_000));
-        assert!(!is_wanted(stall, 50, 15_000) && !is_wanted(stall, 15_000, 1500));
-        assert!(!is_wanted(Kind::Restart { is_killed: true }, 3000, 3000));
-        assert!(!is_wanted(Kind::Burst { puts: 32, bytes: 1 << 20 }, 15_000, 15_000));
     }
 
     #[test]
@@ -163,7 +97,7 @@ mod tests {
             let key =
                 Key { measure: Measure::Recovery, client: String::new(), call: String::new() };
             let run = |ms| [Figures([(key.clone(), (ms, String::new()))].into())];
-            damaged_member_refuses(&scene, &worse(&run(ms), &run(300))[0], &[])
+            damaged_member_refuses(&scene, &worse(&run(ms), &run(300))[0])
         };
         assert!(is_wanted(Some(10), 11_000));
         assert!(!is_wanted(Some(10), 20_000) && !is_wanted(None, 11_000));
@@ -179,7 +113,7 @@ mod tests {
             ..drawn
         };
         let is_wanted = |client, call| {
-            row(&scene, &worse(&[failing(client, call, 9)], &[failing(client, call, 0)])[0], &[])
+            row(&scene, &worse(&[failing(client, call, 9)], &[failing(client, call, 0)])[0])
                 .is_some()
         };
         assert!(is_wanted("m1", "put") && is_wanted("all", "put"));

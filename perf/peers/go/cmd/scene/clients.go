@@ -5,7 +5,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -29,6 +28,7 @@ type order struct {
 	// Endpoints has the URLs that each client knows.
 	Endpoints     map[string][]string `json:"endpoints"`
 	Client        string              `json:"client"`
+	Job           string              `json:"job"`
 	Key           string              `json:"key"`
 	Value         string              `json:"value"`
 	Count         int64               `json:"count"`
@@ -89,6 +89,13 @@ func (l *load) obey(o order) (err error) {
 		err = ctx.Err()
 	case "start":
 		err = l.start(ctx, client, o)
+	case "serial":
+		err = l.renewSerially(ctx, client, o)
+	case "prepare":
+		err = prepareJob(ctx, client, o.Job)
+	case "job":
+		calls := l.tally(o, "job")
+		l.tasks.Go(func() { l.runJob(client, o, calls) })
 	case "stream":
 		l.repeat(o, "large put", putter(client, "stream/", o.Bytes))
 	case "burst":
@@ -106,30 +113,16 @@ func (l *load) obey(o order) (err error) {
 	return err
 }
 
-// start begins the small calls, the watch and the lease of one client.
+// start begins the small calls, the watch and the leases of one client.
 func (l *load) start(ctx context.Context, client *clientv3.Client, o order) error {
-	var long, short *clientv3.LeaseGrantResponse
-	err := insist(ctx, func(ctx context.Context) (err error) {
-		if long, err = client.Grant(ctx, 3600); err == nil {
-			short, err = client.Grant(ctx, o.LeaseSeconds)
-		}
-		return err
-	})
+	long, err := grant(ctx, client, 1, 3600)
 	if err != nil {
 		return err
 	}
-	renewals, err := client.KeepAlive(l.running, short.ID)
-	if err != nil {
+	if err := l.keepAlive(ctx, client, o); err != nil {
 		return err
 	}
-	lost, events, key := l.tally(o, "lease"), l.tally(o, "watch"), "small/"+o.Client
-	l.tasks.Go(func() {
-		for range renewals {
-		}
-		if l.running.Err() == nil {
-			lost.add(time.Now(), errors.New("the lease has expired, or no renewal was answered in its time"))
-		}
-	})
+	events, key := l.tally(o, "watch"), "small/"+o.Client
 	l.tasks.Go(func() { l.watch(client, o.RequireLeader, events) })
 	l.repeat(o, "put", func(ctx context.Context) error { return errorOf(client.Put(ctx, key, "value")) })
 	l.repeat(o, "read", func(ctx context.Context) error { return errorOf(client.Get(ctx, key)) })
@@ -138,7 +131,7 @@ func (l *load) start(ctx context.Context, client *clientv3.Client, o order) erro
 	})
 	// Single renewals hang in grpc-proxy at random, also in front of etcd.
 	if o.Client != "grpc-proxy" {
-		l.repeat(o, "renewal", func(ctx context.Context) error { return errorOf(client.KeepAliveOnce(ctx, long.ID)) })
+		l.repeat(o, "renewal", func(ctx context.Context) error { return errorOf(client.KeepAliveOnce(ctx, long[0])) })
 	}
 	return nil
 }
@@ -208,9 +201,7 @@ func (l *load) finish() (all []figures) {
 func putter(client *clientv3.Client, prefix string, bytes int) operation {
 	var number atomic.Int64
 	return func(ctx context.Context) error {
-		value := make([]byte, bytes)
-		rand.Read(value)
-		return errorOf(client.Put(ctx, fmt.Sprint(prefix, number.Add(1)), string(value)))
+		return errorOf(client.Put(ctx, fmt.Sprint(prefix, number.Add(1)), randomValue(bytes)))
 	}
 }
 
