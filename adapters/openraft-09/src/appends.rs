@@ -291,9 +291,9 @@ pub(crate) fn without_entries<C: RaftTypes>(
     Append { vote, prev: prev.as_ref(), entries: &[], commit: commit.as_ref() }
 }
 
-/// Returns the last entry of an earlier leader in `request`, if those entries are large and the node has them already.
+/// Returns the last entry in `request` that an earlier leader wrote, if such entries are large and the node already has them.
 ///
-/// A new leader searches for the end of each follower's log, and each probe carries entries. A heartbeat asks for less.
+/// A new leader probes for the end of each follower's log. Each probe carries entries, so a heartbeat is a cheaper probe.
 async fn already_held<C: RaftTypes>(
     target: &Target<Nine<C>>,
     request: &AppendEntriesRequest<C>,

@@ -55,7 +55,7 @@ impl Pause {
 
 /// Sends heartbeats while `send` sends a snapshot, because openraft sends none. A failure returns after a pause.
 ///
-/// Returns the node's vote. A higher one ends the transfer, because openraft does not cancel it for a deposed leader.
+/// Returns the node's vote. A higher vote ends the transfer, because openraft does not cancel the transfers of a deposed leader.
 pub(crate) async fn with_heartbeats<C: RaftTypes>(
     target: &Target<Nine<C>>,
     vote: &Vote<C::NodeId>,

@@ -259,7 +259,7 @@ impl<R: RaftCrate> Network<R> {
         }
     }
 
-    /// Passes the held proposals on, if a message of this node shows who leads.
+    /// Sends the held proposals to the leader, if an outgoing message shows which node is the leader.
     fn release_proposals(&self, burst: &Burst<'_, WireMessage>, sent: &Head) {
         match sent.message_type {
             // raft-rs sends this response to a leader of an earlier term.

@@ -73,8 +73,8 @@ impl<R: RaftCrate> OldNetwork<R> {
 
     /// Tells a leader on the old network when a candidate on raftwire has taken this node from it.
     ///
-    /// The candidate may reach that leader seconds later than this node. By default raft-rs ignores the leader meanwhile,
-    /// which then takes writes that it cannot commit. With `check_quorum`, raft-rs sends the same message.
+    /// The old leader may hear from the candidate seconds later than this node does. By default, raft-rs does not answer
+    /// the old leader, so that leader keeps accepting writes that it cannot commit. With `check_quorum`, raft-rs sends the same message.
     fn depose_old_leader(&self, sent: Head, is_old: bool) {
         let old_answer = || self.old_answer.lock().unwrap_or_else(PoisonError::into_inner);
         let answer = match sent.message_type {

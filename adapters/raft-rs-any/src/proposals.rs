@@ -1,7 +1,7 @@
 //! Holds back the proposals that a follower forwards while its leader is silent.
 //!
 //! raft-rs never repeats a proposal. A stream accepts messages for seconds after its link has broken, and then loses them all.
-//! A network with one call at a time loses only the first, because the others wait in its queue. Here they wait too.
+//! A network with one call at a time loses only the first message, because the others wait in a queue. This module adds such a queue.
 //! A held proposal was never sent, so it is safe to give it to the next leader.
 
 use crate::WireMessage;
@@ -14,9 +14,9 @@ use tokio::time::Instant;
 /// How long the leader may be silent after a proposal. A leader that works answers with an append.
 const SILENCE_MAX: Duration = Duration::from_millis(250);
 
-/// How long a proposal is held. That covers a broken stream and an election.
+/// The longest time for which a proposal is held. It is enough to detect a broken stream and to elect a leader.
 ///
-/// Then it is sent anyway, because a leader may have stopped its heartbeats until the next proposal.
+/// After this time the proposal is sent, because an idle leader may send no heartbeats until it gets a proposal.
 pub(crate) const HOLD_MAX: Duration = Duration::from_secs(10);
 
 /// How much one group holds. A proposal that does not fit is sent, and may be lost.
@@ -24,14 +24,14 @@ const HELD_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Default)]
 pub(crate) struct Proposals {
-    /// Whether `State::silent_since` is set. Most messages read only this flag.
+    /// True while the leader has not been heard since a proposal. Most messages check only this flag, and take no lock.
     is_waiting: AtomicBool,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    /// When the first proposal was sent since a leader was last heard.
+    /// The time of the first proposal after the last message from a leader.
     silent_since: Option<Instant>,
     held: Held,
 }
@@ -46,15 +46,15 @@ struct Held {
 /// What [`Proposals::hold`] has done with a proposal.
 #[allow(clippy::large_enum_variant, reason = "it is returned once, and never stored")]
 pub(crate) enum Holding {
-    /// No other one is held. The caller must call [`Proposals::take_late`] after [`HOLD_MAX`].
+    /// This is the first held proposal. The caller must call [`Proposals::take_late`] after [`HOLD_MAX`].
     First,
     Further,
-    /// The caller must send it.
+    /// The proposal is not held, so the caller must send it.
     Refused(WireMessage),
 }
 
 impl Proposals {
-    /// Records that a proposal is due. Returns whether to pass it to [`hold`](Self::hold) instead of sending it.
+    /// Records that a proposal is about to be sent. Returns true if the caller must pass it to [`hold`](Self::hold) instead.
     pub(crate) fn must_wait(&self) -> bool {
         let (mut state, now) = (self.state(), Instant::now());
         self.is_waiting.store(true, Relaxed);
@@ -75,7 +75,7 @@ impl Proposals {
         if held.proposals.len() == 1 { Holding::First } else { Holding::Further }
     }
 
-    /// Whether a proposal was due since a leader was last heard.
+    /// Whether this node has had a proposal to send since the last message from a leader.
     #[inline]
     pub(crate) fn is_waiting(&self) -> bool {
         self.is_waiting.load(Relaxed)

@@ -24,7 +24,7 @@ use std::ops::Range;
 
 /// About how much a step writes. Other commits wait meanwhile.
 const STEP_BYTES: usize = 8 << 20;
-/// The same on a disk with slow syncs. The file may grow by a step.
+/// The size of a step on a disk with slow syncs. The file may grow by one step.
 const SLOW_STEP_BYTES: usize = 32 << 20;
 /// How often the steps are halved if the disk is full.
 const HALVINGS_MAX: u32 = 3;

@@ -3,7 +3,7 @@
 //! An fsync of the log may have to wait for all unsynced bytes on its disk. So a commit syncs in small steps.
 //! The steps grow with the commit: one that is large has fallen behind the log, and needs more of the disk.
 //!
-//! On a disk whose syncs are slow by themselves, small steps would spare the log little, and stall the commit.
+//! On some disks even an empty sync is slow. Small steps would not help the log there, and would make the commit very slow.
 //! So the steps also grow with the *cost* of a sync: the time that it takes without any bytes to write.
 
 use crate::File;
@@ -17,9 +17,9 @@ const STEP_PARTS: usize = 8;
 /// A step has at most so many writes, because each takes time on the disk, however short it is.
 const STEP_WRITES_MAX: usize = 64;
 
-/// The limits above are multiplied by the square of the cost in this unit: by 25 at 10 ms, and by 625 at 50 ms.
+/// The limits of a step are multiplied by (cost / `COST_UNIT`) squared: by 25 at a cost of 10 ms, and by 625 at 50 ms.
 const COST_UNIT: Duration = Duration::from_millis(2);
-/// What a slow disk needs for each write and each KiB of a step. The rest of a sync's time is its cost.
+/// The assumed time for each write and for each KiB. The cost of a sync is its measured time minus these times.
 const WRITE_TIME: Duration = Duration::from_micros(30);
 const KIB_TIME: Duration = Duration::from_micros(10);
 
@@ -29,7 +29,7 @@ pub(crate) struct WriteBack {
     step_bytes: usize,
     step_writes: usize,
     cost: Duration,
-    /// The least cost that the last sync has shown.
+    /// A lower bound of the cost, estimated from the last sync.
     last_cost_min: Duration,
 }
 
@@ -38,7 +38,7 @@ impl WriteBack {
         (self.synced_bytes, self.step_bytes, self.step_writes) = (0, 0, 0);
     }
 
-    /// Returns how many times larger than on a fast disk a step may be.
+    /// Returns the factor by which the limits of a step are multiplied. It is 1 on a fast disk.
     pub(crate) fn scale(&self) -> usize {
         let units = self.cost.as_micros() / COST_UNIT.as_micros();
         usize::try_from(units).unwrap_or(usize::MAX).max(1).saturating_pow(2)
@@ -55,7 +55,7 @@ impl WriteBack {
         (self.step_bytes, self.step_writes) = (self.step_bytes + bytes, self.step_writes + 1);
     }
 
-    /// Runs a sync of `file`, and learns from its time.
+    /// Syncs `file`, and updates the estimated cost from the measured time.
     #[expect(clippy::disallowed_methods, reason = "only the disk knows what a sync costs")]
     pub(crate) fn sync(&mut self, file: &dyn File) -> io::Result<()> {
         let begin = Instant::now();
@@ -68,7 +68,7 @@ impl WriteBack {
         let times = |time: Duration, count: usize| time * count.try_into().unwrap_or(u32::MAX);
         let writing = times(WRITE_TIME, self.step_writes) + times(KIB_TIME, self.step_bytes >> 10);
         let cost_min = took.saturating_sub(writing);
-        // A fast disk has a slow sync now and then. So only two in a row raise the cost.
+        // A fast disk also has a slow sync sometimes. So the cost rises only after two slow syncs in a row.
         self.cost = self.cost.max(cost_min.min(self.last_cost_min)).min(took);
         self.last_cost_min = cost_min;
         self.synced_bytes += self.step_bytes;

@@ -75,9 +75,9 @@ pub trait StateMachine: Send + Sync + 'static {
         false
     }
 
-    /// Shows the state machine an entry that this member appends as the leader, before any member can commit it.
+    /// Tells the state machine about an entry that this member appends as the leader, before any member can commit the entry.
     ///
-    /// The member's own thread calls this method while [`apply`](Self::apply) may run, so it must not wait for that.
+    /// Raft's thread calls this method. [`apply`](Self::apply) may run at the same time, and this method must not wait for it.
     #[doc(hidden)]
     fn foresee(&self, entry: Committed<'_>) {
         let _ = entry;

@@ -4,7 +4,7 @@
 //! quorum has answered a heartbeat, all reads up to its number are confirmed. Some reads need no
 //! heartbeat: see `lease_reads` and `pair_reads` in the configuration.
 //!
-//! A leader that [knows the time](Raft::set_time) also numbers the heartbeats of each tick. So it knows when a quorum has last followed it.
+//! After [`Raft::set_time`], a leader also numbers the heartbeats of each tick. The answers show when a quorum last accepted it as leader.
 
 use crate::error::StepError;
 use crate::membership::Membership;
@@ -40,7 +40,7 @@ struct Read {
     /// The member that reads, and one entry with the context. The heartbeats of a tick have no reader.
     reader: Option<(MemberId, Entries)>,
     index: u64,
-    /// Its heartbeats have left after this time.
+    /// The heartbeats of this read were sent after this time.
     asked: Option<Duration>,
 }
 
@@ -127,9 +127,9 @@ impl Raft {
         self.reads.now = Some(now);
     }
 
-    /// Returns the latest time at which no other member had been elected, as far as a quorum has shown this leader.
+    /// Returns the time at which this leader sent the latest heartbeats that a quorum has answered.
     ///
-    /// That is when the leader sent the heartbeats. Their answers may have waited for any length of time.
+    /// No other leader had been elected by that time. The arrival of the answers proves nothing, because they may be delayed.
     #[doc(hidden)]
     #[must_use]
     pub const fn confirmed_at(&self) -> Option<Duration> {

@@ -100,7 +100,7 @@ pub(crate) enum Kind {
     },
 }
 
-/// Work of a client that raftwire does in another way than etcd. `jobs.go` has the sizes.
+/// A client's job that raftwire handles differently from etcd. `jobs.go` defines the sizes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Job {
     /// Transactions of many values, after compactions have left small gaps in `db`.

@@ -29,35 +29,35 @@ pub(crate) enum Quantity {
 const THRESHOLDS: &[(Quantity, u64)] = &[
     (Outage, 250),        // a stream's renewals are read on; late writes; redials
     (Outage, 500),        // a read is repeated; the wait for a peer's health
-    (Outage, 1000), // the election timeout; a quorum is too old for renewals; a disk has stalled
-    (Outage, 2000), // a disk hangs; a peer is silent; the longest election timeout
-    (Outage, 3000), // the wait for an absent member; the check of a proxy
-    (Outage, 4000), // a forwarded request ends; a pipeline's connection is too old
-    (Outage, 5000), // a stream times out; the mark of a stop is too old
-    (Outage, 7000), // a request times out
-    (Outage, 10_000), // the pause between handovers and between snapshots; a lazy commit
-    (Outage, 16_000), // the longest pause after a full disk
-    (Outage, 30_000), // a stall is forgotten; entries are kept after a snapshot
-    (SyncTime, 50), // a sync is slow
-    (SyncTime, 350), // four slow syncs make a slow log
-    (SyncTime, 1000), // the election timeout
-    (RoundTrip, 1500), // a follower is far
-    (RoundTrip, 50_000), // two round trips take a tick; the delay of the commit index
+    (Outage, 1000),       // the election timeout, also for renewals; a disk has stalled
+    (Outage, 2000),       // a disk hangs; a peer is silent; the longest election timeout
+    (Outage, 3000),       // the wait for an absent member; the check of a proxy
+    (Outage, 4000),       // a forwarded request ends; a pipeline's connection is too old
+    (Outage, 5000),       // a stream times out; the mark of a stop is too old
+    (Outage, 7000),       // a request times out
+    (Outage, 10_000),     // the pause between handovers and between snapshots; a lazy commit
+    (Outage, 16_000),     // the longest pause after a full disk
+    (Outage, 30_000),     // a stall is forgotten; entries are kept after a snapshot
+    (SyncTime, 50),       // a sync is slow
+    (SyncTime, 350),      // four slow syncs make a slow log
+    (SyncTime, 1000),     // the election timeout
+    (RoundTrip, 1500),    // a follower is far
+    (RoundTrip, 50_000),  // two round trips take a tick; the delay of the commit index
     (RoundTrip, 100_000), // a tick
-    (Value, 16 << 10), // a proposal is large; a leaf is shared
-    (Value, 64 << 10), // a payload is shared; the size of a read
-    (Value, 256 << 10), // a batch is bulk; the buffers of the log and the database
-    (Value, 1 << 20), // the largest append and batch
-    (Data, 2 << 20), // a new member needs a snapshot
-    (Data, 8 << 20), // a round of the scrub; a received snapshot is synced
-    (Data, 16 << 20), // the next segment is prepared
-    (Data, 64 << 20), // a segment of the log
-    (Backlog, 16 << 20), // the queue of received messages
-    (Backlog, 64 << 20), // the entries that a leader keeps in memory
-    (Room, 4 << 20), // a commit fits
-    (Room, 64 << 20), // a segment fits
-    (Entries, 5000), // the entries that a leader keeps for followers
-    (Entries, 10_000), // the entries between two snapshots
+    (Value, 16 << 10),    // a proposal is large; a leaf is shared
+    (Value, 64 << 10),    // a payload is shared; the size of a read
+    (Value, 256 << 10),   // a batch is bulk; the buffers of the log and the database
+    (Value, 1 << 20),     // the largest append and batch
+    (Data, 2 << 20),      // a new member needs a snapshot
+    (Data, 8 << 20),      // a round of the scrub; a received snapshot is synced
+    (Data, 16 << 20),     // the next segment is prepared
+    (Data, 64 << 20),     // a segment of the log
+    (Backlog, 16 << 20),  // the queue of received messages
+    (Backlog, 64 << 20),  // the entries that a leader keeps in memory
+    (Room, 4 << 20),      // a commit fits
+    (Room, 64 << 20),     // a segment fits
+    (Entries, 5000),      // the entries that a leader keeps for followers
+    (Entries, 10_000),    // the entries between two snapshots
 ];
 
 impl Quantity {

@@ -3,7 +3,7 @@
 use crate::figures::{Difference, Key, Measure};
 use crate::scene::{Event, Files, Kind, Scene};
 
-/// Gets a scene, and a difference in it.
+/// The arguments are a scene, and a difference that was found in that scene.
 type Covers = fn(&Scene, &Difference) -> bool;
 
 const WANTED: [(&str, Covers); 4] = [

@@ -164,7 +164,7 @@ impl<M: RaftMessage> Transport<M> {
         })
     }
 
-    /// Returns whether a heartbeat would leave at once. Without a stream, each earlier one takes a round trip.
+    /// Returns whether a heartbeat would be sent at once. Without a stream, it waits one round trip for each earlier heartbeat.
     #[doc(hidden)]
     #[must_use]
     pub fn is_ready_for_heartbeat(&self, peer: MemberId) -> bool {

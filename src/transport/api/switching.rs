@@ -36,9 +36,9 @@ impl<M> Transport<M> {
         self.until_differs(known, || self.is_old_peer(peer)).await
     }
 
-    /// Does what [`is_old_peer`](Self::is_old_peer) does, but takes a peer for old while its first lookup is slow.
+    /// Like [`is_old_peer`](Self::is_old_peer), but also returns true while the first lookup of the peer's name is slow.
     ///
-    /// The old network needs a lookup of its own. Raft would time out if that began only after this one.
+    /// The old network does its own lookup. Raft would time out if the two lookups ran one after the other.
     #[doc(hidden)]
     #[must_use]
     pub fn is_presumed_old(&self, peer: MemberId) -> Option<bool> {

@@ -74,7 +74,7 @@ impl HttpClient {
         if is_reusable.inspect_err(|_| client.failed())? { Ok(client) } else { connect().await }
     }
 
-    /// Fails if the process that has answered would displace its successor, and is no longer behind the peer's name.
+    /// Fails if a replaced process has answered, and the peer's name no longer points to its address.
     ///
     /// While a lookup is slow, a dial tries the last known address. A frozen process may wake up there.
     #[expect(clippy::needless_pass_by_ref_mut, reason = "a socket is not `Sync`")]

@@ -175,7 +175,7 @@ impl<M: TransportMessage> PipelineWriter<M> {
             let Redial { wait_min, wait_max } = self.context.config.redial;
             let hangs = async {
                 sleep(wait_min / 2).await;
-                // The requests have not begun, and a probe would wait for the same lookup. They end only if they are in the way.
+                // The requests still wait for the name lookup, and a probe would wait for it too. End them only if they block other requests.
                 let (names, url) = (&self.context.dialer.names, peer.contact().url());
                 while url.as_ref().is_some_and(|url| names.awaits_first_lookup(url)) {
                     if (peer.queue(kind).level() + peer.answers.level()).messages > 0 {

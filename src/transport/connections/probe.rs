@@ -83,7 +83,7 @@ impl<M: TransportMessage> Prober<M> {
             client.check_process(peer, greeted.process()).await.ok()?;
             (greeted.member == Some(peer.id)).then_some(greeted)
         }));
-        // After a power loss the dial hangs for seconds. The successor needs its answers sooner.
+        // If the peer's machine has lost power, the dial hangs for seconds. The peer's new process cannot wait that long for answers.
         let (wait_max, heard) = (context.config.redial.wait_max, peer.receipts.stream_bytes());
         let round_trip = peer.probes.stats().round_trip.unwrap_or_default();
         let greeted = match timeout(wait_max / 8 + round_trip * 8, &mut greeted).await {

@@ -24,7 +24,7 @@ const LOOKUP_HEAD_START: Duration = Duration::from_millis(25);
 
 /// The pause before a dial tries those addresses again, while the lookup still runs.
 ///
-/// It doubles after each error but a refusal, because such an attempt may have cost a TLS handshake.
+/// The pause doubles after each error other than a refused connection, because that attempt may have cost a TLS handshake.
 const GUESS_PAUSE: Duration = Duration::from_millis(50);
 const GUESS_PAUSE_MAX: Duration = Duration::from_millis(400);
 
@@ -38,7 +38,7 @@ const LOOKUPS_MAX: usize = 4;
 /// The time limit of a lookup, for a resolver that hangs. glibc's resolver gives up after 30 s with three servers.
 const LOOKUP_MAX: Duration = Duration::from_secs(60);
 
-/// How often a dial that hangs looks its name up again. The kernel of a frozen process accepts, and its handshake hangs.
+/// The time between two lookups while a dial hangs. A dial to a frozen process hangs in the handshake, because the kernel accepts it.
 const RECHECK_PERIOD: Duration = Duration::from_secs(3);
 
 /// How long a dial waits for one address before it also tries the next. RFC 8305 has the same delay.
@@ -91,7 +91,7 @@ impl Names {
         self.all().iter().rfind(|name| name.0.0 == *url).map(Name::addresses).unwrap_or_default()
     }
 
-    /// Whether a lookup of `url` runs, and none has answered.
+    /// Whether a lookup of `url` is running, and no earlier lookup has answered.
     pub(crate) fn awaits_first_lookup(&self, url: &PeerUrl) -> bool {
         let awaits = |state: &State| state.answers == 0 && !state.running.is_empty();
         self.all().iter().any(|name| name.0.0 == *url && awaits(&name.state()))
@@ -151,7 +151,7 @@ impl Name {
         resolve: impl Fn() -> Option<ResolveFuture>,
         dial: impl Fn(SocketAddr) -> F,
     ) -> io::Result<(BoxSocket, SocketAddr)> {
-        // An address counts only once, so a name that rotates cannot restart the dial for ever.
+        // Each address can restart the dial only once. So a name with rotating addresses cannot restart it forever.
         let tried = Mutex::new(Vec::new());
         let tried = || tried.lock().unwrap_or_else(PoisonError::into_inner);
         loop {
@@ -264,7 +264,7 @@ impl Name {
         let (mut running, mut head_start) = (Vec::new(), pin!(sleep(ADDRESS_HEAD_START)));
         poll_fn(|cx| {
             loop {
-                // Otherwise two addresses that refuse slowly would keep each other going.
+                // Without this check, two addresses that refuse slowly would restart each other's dials forever.
                 let may_retry = !unfinished.is_empty() && !refused.is_empty();
                 let is_due = (waiting.peek().is_some() || may_retry)
                     && (running.is_empty() || head_start.as_mut().poll(cx).is_ready());

@@ -48,7 +48,7 @@ impl From<StreamKind> for Flow {
 #[derive(Debug, Default)]
 pub(crate) struct Receipts {
     read_bytes: [AtomicU64; FLOWS],
-    /// How often each reader has found that the application takes no more.
+    /// For each reader, the number of times that it had to wait for the application.
     waits: [AtomicU64; FLOWS],
     confirmed: Mutex<Confirmed>,
 }

@@ -371,7 +371,8 @@ pub(crate) async fn write_all(socket: &mut BoxSocket, bytes: &[u8]) -> io::Resul
 mod tests {
     use super::*;
 
-    /// Without this, the transport would limit the lookup by `Timeouts::connect`, and could not pass over an address.
+    /// The transport must do the lookup itself. If the dialer did it, `Timeouts::connect` would also limit the lookup,
+    /// and the transport could not skip an address.
     #[tokio::test]
     async fn the_default_dialer_leaves_the_choice_of_an_address_to_the_transport() {
         let dialer = TcpDial::new(SocketOptions::default(), Duration::from_secs(2));

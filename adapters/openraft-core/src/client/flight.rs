@@ -23,7 +23,7 @@ const WINDOW_BYTES_MAX: usize = 8 << 20;
 /// the node has accepted another one.
 const UNCONFIRMED_BYTES_MAX: usize = 2 * REQUEST_BYTES;
 
-/// The same limit for a node that has not accepted its last request. The probe of a new node always fails.
+/// The limit for a node that has not accepted its last request. A new node always rejects the first probe.
 const UNMATCHED_BYTES_MAX: usize = 64 << 10;
 
 pub struct Flight<R: Release> {

@@ -27,7 +27,7 @@ impl Reminder {
     pub(super) fn poll<R: Release>(&mut self, target: &Target<R>, cx: &mut Context<'_>) {
         while self.alarm.poll(self.due, cx).is_ready() {
             self.due = Instant::now() + self.interval;
-            // Otherwise the repeats would pile up.
+            // Without this check, the repeated messages would pile up.
             if target.link.host.transport.is_ready_for_heartbeat(target.member) {
                 target.link.tell(target.route(), self.heartbeat.clone());
             }

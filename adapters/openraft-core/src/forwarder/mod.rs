@@ -352,7 +352,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
 
     /// Returns whether the leader needs the old network. During a switch, the first request waits briefly for a dial.
     ///
-    /// A call would wait for a slow lookup of the name, and the old network would begin its own only afterwards.
+    /// A call through raftwire would wait for a slow name lookup. The old network would start its own lookup only after that.
     async fn is_old(&self, leader: &R::Id, member: MemberId) -> bool {
         const DIAL_WAIT_MAX: Duration = Duration::from_millis(100);
         let (link, host) = (&self.shared.link, &self.shared.link.host);

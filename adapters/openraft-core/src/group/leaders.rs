@@ -18,9 +18,9 @@ pub(crate) struct Leaders<R: Release> {
     latest: (Rank<R>, u64),
     /// The calls of the last append and of the last heartbeat.
     callers: [Option<Caller>; 2],
-    /// The latest election of this node in which a vote request has failed.
+    /// The latest election that this node started and in which one of its vote requests failed.
     unanswered: Rank<R>,
-    /// The latest election of this node in which a vote request got an answer.
+    /// The latest election that this node started and in which one of its vote requests got an answer.
     answered: Rank<R>,
     sparing_since: Option<Instant>,
 }

@@ -74,7 +74,8 @@ impl MessageHandler<Message> for Fallback {
                 errors.retain(|known, _| self.transport.peer(*known).is_some());
                 errors.insert(*peer, error.to_string());
             }
-            // Such a peer answers 409. But only the first status of an outage is reported, and it may come from a proxy.
+            // A peer that still has a stream with an earlier process of this node answers 409. Accept any status here,
+            // because only the first status of an outage is reported, and a proxy may have sent that one.
             Event::Failed { peer, error: ConnectionError::Status(..), .. } => {
                 let mut mistaken = self.mistaken();
                 mistaken.retain(|known| self.transport.peer(*known).is_some());
@@ -82,7 +83,7 @@ impl MessageHandler<Message> for Fallback {
             }
             Event::Opened { peer, kind, direction, .. } => {
                 self.errors().remove(peer);
-                // Until now, that peer has sent its answers to the earlier process.
+                // Before this stream opened, the peer sent its answers to the earlier process of this node.
                 let has_answers = (*kind, *direction) == (StreamKind::Message, Direction::Incoming);
                 if has_answers && self.mistaken().remove(peer) {
                     self.interrupt_appends(*peer);

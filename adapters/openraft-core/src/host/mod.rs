@@ -145,7 +145,7 @@ impl Host {
         self.transport.detect_old_peers();
     }
 
-    /// Also returns true while the first lookup of `member` is slow.
+    /// Returns whether `member` needs the old network, or the first lookup of its name is slow.
     pub(crate) fn is_presumed_old(&self, member: MemberId) -> bool {
         self.transport.is_presumed_old(member) == Some(true)
             && self.transport.peer(member).is_some()

@@ -104,7 +104,7 @@ pub fn not_valid(error: impl Display) -> String {
 
 /// Returns the message that tells a leader that answers were lost.
 ///
-/// A leader of an older release cannot decode this message, so its call fails too.
+/// A leader of an older release cannot decode this message. The decoding error also makes its call fail, as intended.
 pub(crate) fn lost_answers() -> Message {
     let context = Some(bytes::Bytes::from_static(b"\xff"));
     Message { message_type: ANSWER, reject: true, context, ..Message::default() }

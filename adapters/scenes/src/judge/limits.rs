@@ -38,5 +38,5 @@ pub(crate) const CALM_PERIOD_MS: u64 = 6000;
 /// A cluster has two minutes to become calm.
 pub(crate) const CALM_PERIODS: u32 = 20;
 
-/// Elections are random. So a suspect scene runs this often on each network, as long as it stays suspect. The means count.
+/// Elections are random. So a scene that looks worse runs up to this many times on each network, and the means are compared.
 pub(crate) const RUNS: [u64; 3] = [5, 15, 45];

@@ -18,7 +18,7 @@ pub(crate) struct Verdict {
 
 type Figure = fn(&Outcome) -> u64;
 
-/// Each slice has the same number of runs. A fault counts in any run of ours, and a figure by its mean.
+/// Each slice has the same number of runs. One fault in any run of raftwire is a finding. Figures are compared by their means.
 pub(crate) fn judge(scene: &Scene, ours: &[Outcome], theirs: &[Outcome]) -> Verdict {
     let mut findings = Vec::<String>::new();
     for (luck, outcome) in ours.iter().enumerate() {

@@ -12,14 +12,14 @@ pub(crate) struct Outcome {
     pub(crate) panic: Option<String>,
     /// The elections that had a winner.
     pub(crate) elections: u64,
-    /// The elections that had no winner, although a majority took part.
+    /// The number of elections in which a majority of the nodes took part, but no leader was elected.
     pub(crate) lost_elections: u64,
     pub(crate) failed_writes: u64,
     pub(crate) longest_wait_ms: u64,
     /// The longest time from the end of a fault until each node has applied a new write.
     pub(crate) catch_up_ms: u64,
     pub(crate) sent_bytes: u64,
-    /// The dials, if the scene has TLS.
+    /// The number of dials. It is counted only in scenes with TLS.
     pub(crate) handshakes: u64,
     /// The entries and snapshots, once for each node.
     pub(crate) needed_bytes: u64,

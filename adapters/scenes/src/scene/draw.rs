@@ -40,7 +40,7 @@ pub(super) fn draw(seed: u64) -> Scene {
     let bytes_max = usize::try_from(8 * scene.slowest_link().bytes_per_second).unwrap_or(0);
     let bytes_max = match scene.raft {
         _ if scene.old_nodes.is_empty() => bytes_max,
-        // The old network holds heartbeats back behind an entry. One that takes an election timeout never arrives in its term.
+        // On the old network, heartbeats wait behind an entry. An entry that takes an election timeout to send never arrives in its term.
         Raft::RaftRs => bytes_max / 8,
         _ => bytes_max / 400,
     };

@@ -200,7 +200,7 @@ impl Scene {
         restarts.sum()
     }
 
-    /// Returns how often a node starts without data.
+    /// Returns the number of times that a node starts with an empty log in this scene.
     pub(crate) fn joins(&self) -> u64 {
         let joins = self.events.iter().map(|event| match *event {
             Event::Join { .. } | Event::Return { .. } => 1,

@@ -23,7 +23,7 @@ use std::time::Duration;
 /// tokio does not tell when its next timer is due. A step in each millisecond would take most of the time of a run.
 const IDLE_STEP_MS: u64 = 5;
 
-/// How often the terms are read. That is less than any election timeout.
+/// The time between two readings of the nodes' terms. It is shorter than any election timeout.
 const ROUND_CHECK_MS: u64 = 100;
 
 const WRITE_BYTES: usize = 100;

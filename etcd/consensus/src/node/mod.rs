@@ -246,7 +246,7 @@ impl<S: StateMachine> Node<S> {
         self.mailbox().confirmation.borrow().filter(|(led, _)| *led == term).map(|(_, sent)| sent)
     }
 
-    /// Waits until [`confirmed_at`](Self::confirmed_at) is later than the call. This never returns if the term ends first.
+    /// Waits until [`confirmed_at`](Self::confirmed_at) is later than the start of this call. Waits forever if the term ends first.
     #[doc(hidden)]
     pub async fn next_confirmation(&self, term: u64) {
         let now = Instant::now();

@@ -16,7 +16,7 @@ const QUEUE_BYTES_MAX: usize = 4 << 20;
 
 /// A queue with fewer revisions than this may grow further, as long as the [`Reserve`] has room.
 ///
-/// etcd keeps 128 responses of any size for a stream, and a few more on their way. No compaction takes those from its client.
+/// etcd queues 128 responses of any size for a stream, and has a few more in transit. The client gets them even after a compaction.
 const RESERVED_REVISIONS: usize = 136;
 
 /// What an event takes in the queue, without the bytes that it refers to.
@@ -44,7 +44,7 @@ struct Share {
 }
 
 impl Share {
-    /// Takes or returns what a queue of this size needs.
+    /// Grows or shrinks this share of the reserve to match the size of the queue.
     fn fit(&mut self, queue_bytes: usize) {
         let bytes = queue_bytes.saturating_sub(QUEUE_BYTES_MAX);
         if bytes != self.bytes {

@@ -17,7 +17,7 @@ pub(super) enum Remains {
     Unknown,
     /// A start can rebuild the database from the log.
     WholeLog,
-    /// The same, but the log has no witness. So it may have lost its end.
+    /// The log starts at the cluster's first entry, but has no witness file. So entries may be missing at its end.
     UnprovenLog,
     IntactDatabase,
     /// etcd has written the database last, so it has no checksums.

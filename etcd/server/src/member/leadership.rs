@@ -22,7 +22,7 @@ pub(crate) async fn ask_quorum(member: &Member, term: u64) -> Result<(), Error> 
     tokio::select! {
         biased;
         () = member.server.node.next_confirmation(term) => Ok(()),
-        // The read sends heartbeats at once, and ends if the term does or the time is up.
+        // The read sends heartbeats at once. It fails when the term ends or when its timeout passes.
         confirmed = confirm_term(member, term) => confirmed,
     }
 }

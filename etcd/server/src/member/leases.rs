@@ -24,7 +24,7 @@ pub(crate) const CHECKPOINTS_MAX: usize = 1000;
 /// The time between two checkpoints, as in etcd. A lease with a shorter time to live gets none.
 pub(crate) const CHECKPOINT_PERIOD: Duration = Duration::from_secs(300);
 
-/// The least time that a new leader adds to each lease. A leader of raftwire 0.1.5 relies on it.
+/// The least time that a new leader adds to each lease. The previous leader may run raftwire 0.1.5, which relies on this value.
 const EXTENSION_MIN: Duration = Duration::from_millis(250);
 
 /// Returns how much time a new leader adds to each lease, so that none ends before the old leader has promised.
@@ -59,7 +59,7 @@ pub(crate) async fn renew(member: &Member, ids: &[i64]) -> Result<Vec<i64>, Erro
         let (mut quorum, mut has_quorum) = (pin!(ask_quorum(member, term)), false);
         while !has_quorum {
             has_quorum = timeout(tick, &mut quorum).await.ok().transpose()?.is_some();
-            // The leases must not expire during the wait, and the client counts their time from the answer.
+            // Renew at each tick and at the end. The leases must not expire meanwhile, and the client counts their time from the answer.
             ttls = renew_in_memory(member, term, ids)?;
         }
     }
@@ -74,7 +74,7 @@ pub(crate) async fn renew(member: &Member, ids: &[i64]) -> Result<Vec<i64>, Erro
     Ok(ttls)
 }
 
-/// Gives leases their full time, and returns what [`renew`] may answer once it has a quorum.
+/// Resets the time to live of leases. Returns the answers that [`renew`] may send after a quorum has confirmed the leader.
 pub(crate) fn renew_in_memory(member: &Member, term: u64, ids: &[i64]) -> Result<Vec<i64>, Error> {
     let node = &member.server.node;
     let is_certain =

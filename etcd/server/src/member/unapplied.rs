@@ -1,6 +1,6 @@
 //! The grants and revocations that a leader has in its log, and has not applied yet.
 //!
-//! A faster follower may have answered them already. With this list, a renewal need not wait for other entries.
+//! A faster follower may already have applied them and answered the client. With this list, a renewal need not wait for other entries.
 
 use crate::state::entry::LeaseEffect;
 use std::collections::{BTreeMap, VecDeque};
@@ -14,14 +14,14 @@ pub(super) struct Unapplied {
     entries: Mutex<Entries>,
 }
 
-/// The entries of one term. Each is a part of the log in memory, so the log's limit bounds them.
+/// The entries of one term. All of them are also in the log in memory, so the size limit of the log bounds this list.
 #[derive(Debug, Default)]
 struct Entries {
     term: u64,
     by_lease: BTreeMap<i64, Indexes>,
     /// The index and the lease of each grant and revocation, oldest first.
     order: VecDeque<(u64, i64)>,
-    /// The last entry that may change what is refused.
+    /// The index of the last entry that may change alarms or permissions. Those decide whether a revocation is refused.
     rules: u64,
 }
 
@@ -36,11 +36,11 @@ struct Indexes {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
     Unchanged,
-    /// It is granted, unless it exists.
+    /// An entry grants the lease, unless the lease already exists.
     Granted,
-    /// The entry at this index revokes it, unless the present alarms or rights refuse that.
+    /// The entry at this index revokes the lease, unless the current alarms or permissions forbid that.
     Revoked(u64),
-    /// Only applying the entries can tell.
+    /// The result is unknown until the entries are applied.
     Open,
 }
 
@@ -65,7 +65,7 @@ impl Unapplied {
         entries.order.push_back((index, id));
     }
 
-    /// Call this before you look at the store. The store then has each entry that this answer leaves out.
+    /// Call this before reading the store. Then each entry is either covered by this answer, or already applied to the store.
     pub(super) fn fate(&self, term: u64, id: i64) -> Fate {
         let entries = self.entries();
         let applied = self.applied.load(Ordering::Acquire);

@@ -50,7 +50,7 @@ impl Renewer {
         self.leader.here_or_there(here, there).await
     }
 
-    /// Makes one attempt to give leases their full time, for renewals that must wait for their answer.
+    /// Makes one attempt to reset the time to live of leases whose renewals are still waiting for an answer.
     pub(crate) async fn extend(self: &Arc<Self>, ids: &[i64]) {
         let member = &self.leader.member;
         match member.server.node.with_status(led) {

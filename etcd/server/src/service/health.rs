@@ -68,7 +68,7 @@ impl Health {
                 Err(Error::Damaged) => Ok(()),
                 read => read,
             },
-            // A client's read outlasts a hung disk. A probe gets its answer in time.
+            // While the disk hangs, a client's read keeps waiting. A health probe must not wait that long.
             Check::Read { serializable } => member.in_time(self.read(serializable)).await?,
             Check::NonLearner => member.check_not_learner(),
             Check::DataCorruption if member.cluster().alarms.has(AlarmType::Corrupt) => {

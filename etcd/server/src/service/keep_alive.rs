@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 const BATCH_IDS_MAX: usize = 1024;
 /// How many requests of one stream may wait behind a late answer. Their ids take 128 KiB.
 const WAITING_IDS_MAX: usize = 16 << 10;
-/// After this time a follower counts an answer as late. Any earlier, it would forward most renewals twice.
+/// After this time, a follower treats the leader's answer as late. With a shorter time, it would forward most renewals twice.
 const FORWARDED_TIME_MAX: Duration = Duration::from_millis(250);
 
 /// The renewals of one client. The responses are in the order of the requests.
@@ -77,7 +77,7 @@ impl KeepAlive {
         if !leads(&self.member) {
             sleep(FORWARDED_TIME_MAX).await;
         }
-        // The requests beyond the batch come first.
+        // First extend the leases of the requests that did not fit into the batch.
         let mut extended = self.ids.len().min(BATCH_IDS_MAX);
         loop {
             poll_fn(|context| self.poll_requests(context, extended, WAITING_IDS_MAX)).await;
@@ -85,7 +85,7 @@ impl KeepAlive {
                 return pending().await;
             }
             for ids in self.ids[extended..].chunks(BATCH_IDS_MAX) {
-                // The leader renews at once, but may answer late.
+                // The leader renews the leases as soon as it gets the request, even if its answer is late.
                 let _ = timeout(FORWARDED_TIME_MAX, self.renewer.extend(ids)).await;
             }
             extended = self.ids.len();

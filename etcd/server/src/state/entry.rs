@@ -122,7 +122,7 @@ pub(crate) fn may_commit_early(data: &[u8]) -> bool {
 pub(crate) enum LeaseEffect {
     Grant(i64),
     Revocation(i64),
-    /// It may turn an alarm or the authentication on or off, which can refuse later revocations.
+    /// The entry may turn an alarm or the authentication on or off. Later revocations may be refused as a result.
     Rules,
 }
 

@@ -12,7 +12,7 @@ const BUFFER_BYTES: usize = 256 << 10;
 
 /// The file is synced after this many bytes. One large sync at the end would hold up the fsyncs of every log on the disk.
 const SYNC_BYTES: u64 = 8 << 20;
-/// If even the fastest sync takes several times this long, the steps are as many times larger.
+/// If the fastest sync so far took n times this long, the steps between syncs are n times larger.
 const SYNC_TIME: Duration = Duration::from_millis(2);
 const SCALE_MAX: u64 = 64;
 
@@ -88,7 +88,7 @@ impl Drop for ReceivedState {
 struct Appender<'a> {
     file: &'a mut dyn File,
     offset: u64,
-    /// The offset of the next sync. The first one comes early, so that it shows what a sync costs by itself.
+    /// The offset of the next sync. The first sync comes after few bytes, so it measures the fixed cost of a sync.
     sync_offset: u64,
     fastest_sync: Duration,
 }
@@ -107,7 +107,7 @@ impl<'a> Appender<'a> {
         let scale = self.fastest_sync.as_micros() / SYNC_TIME.as_micros();
         self.sync_offset = self.offset
             + match u64::try_from(scale).unwrap_or(u64::MAX).clamp(1, SCALE_MAX) {
-                // A fast disk has a slow sync now and then, so a second early one checks that.
+                // A fast disk also has a slow sync sometimes. So after a slow first sync, measure a second one soon.
                 2.. if is_first => BUFFER_BYTES as u64,
                 scale => SYNC_BYTES * scale,
             };

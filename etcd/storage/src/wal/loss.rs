@@ -67,7 +67,7 @@ impl WalReader {
         Ok(rest.loss.map(|(error, _)| error))
     }
 
-    /// Returns whether the log has a witness of its own, without which a lost end looks like a torn write.
+    /// Returns whether a witness file belongs to this log. Without that file, lost records at the end look like a torn write.
     ///
     /// # Errors
     ///

@@ -198,7 +198,7 @@ impl Contact {
         }
     }
 
-    /// Records that nothing answers a check of the address. Until a process does, a new one may take over the streams.
+    /// Records that no process answers at the peer's address. Until one answers, a new process may take over the streams.
     pub(crate) fn found_nobody(&mut self) {
         self.occupant.is_mute = true;
     }
@@ -453,7 +453,7 @@ impl Contact {
         reader.zip(self.process()).is_some_and(|(reader, occupant)| reader != occupant)
     }
 
-    /// Whether `process` has answered before, while another one reads a stream by now.
+    /// Whether `process` has answered earlier, but a different process now reads a stream.
     pub(crate) fn is_contested(&self, process: Option<Process>) -> bool {
         let is_taken = |kind| {
             self.open[Role::Outgoing as usize][kind as usize] > 0 && self.has_new_reader(kind)
@@ -503,7 +503,7 @@ impl Contact {
         self.verdict.is_old
     }
 
-    /// Does what [`is_old`](Self::is_old) does, but takes a peer for old while its first lookup is slow.
+    /// Like [`is_old`](Self::is_old), but also returns true while the first lookup of the peer's name is slow.
     pub(crate) fn is_presumed_old(&self) -> Option<bool> {
         self.is_old().or_else(|| self.verdict.has_slow_lookup.then_some(true))
     }

@@ -34,9 +34,9 @@ pub(super) struct Occupant {
     superseded: Vec<Process>,
     /// Another process may have taken the address.
     pub(super) is_doubted: bool,
-    /// A check of the address has waited in vain, so the streams of `process` may only look open.
+    /// True if a check of the address got no answer. The streams of `process` may then be dead, although they look open.
     pub(super) is_mute: bool,
-    /// The other processes that have asked for streams, newest first, and whether the occupant has shown life since.
+    /// The other processes that have asked for streams, newest first. Each has a flag: whether the occupant was heard since then.
     rivals: Vec<(Process, bool)>,
     /// When a request of a replaced process last caused a check of the address.
     last_rare_doubt: Option<Instant>,
@@ -68,7 +68,7 @@ impl Occupant {
 
     /// Records that `rival` asks for a stream. Returns whether it may be the successor of an occupant that is dead.
     ///
-    /// Only the first check counts for a rival. Otherwise an old pod that keeps asking would win at any lost packet.
+    /// Only the first check counts for each rival. If later checks counted, one lost packet would let an old pod take over the streams.
     pub(super) fn yields_to(&mut self, rival: Process) -> bool {
         let known = self.rivals.iter().find(|it| it.0 == rival).copied();
         if known.is_none() {

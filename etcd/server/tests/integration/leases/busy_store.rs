@@ -50,7 +50,7 @@ fn hold_up<'scope>(
     propose(follower, &Operation::Put(leased_put("x", 0)));
     until_true("the leader has the key", || store.revision() > revision);
     let locked = lock(scope, store);
-    // Another thread than that of raft deletes a range.
+    // The deletion of a range does not run on raft's thread.
     let range = DeleteRangeRequest { key: "x".into(), range_end: "y".into(), ..Default::default() };
     propose(follower, &Operation::DeleteRange(range));
     locked

@@ -22,7 +22,7 @@ use tokio::time::sleep;
 #[ignore = "it is slow without optimisation"]
 fn each_of_many_leases_ends_within_a_second_of_its_time() {
     run_on_three(2, "", async |cluster, _| {
-        // Without keys, these many calls at once need no threads.
+        // The calls do not ask for keys. So they need no extra threads, although many run at the same time.
         let time_left = async |client: &mut Client, id| {
             let request = LeaseTimeToLiveRequest { id, keys: false };
             client

@@ -54,7 +54,7 @@ func prepareJob(ctx context.Context, client *clientv3.Client, job string) error 
 	case "SlowTransactions":
 		store(storedKeys, func(number int) clientv3.Op { return clientv3.OpPut(storedKey(number), "value") })
 	default:
-		// This leaves 60 MB, and as much in small gaps.
+		// The database then has 60 MB of data, and 60 MB of free space in small gaps.
 		store(storedKeys, func(number int) clientv3.Op { return clientv3.OpPut(storedKey(number), randomValue(6000)) })
 		store(storedKeys/2, func(number int) clientv3.Op { return clientv3.OpDelete(storedKey(number/4*8 + number%4)) })
 		return compact(ctx, client)
@@ -73,7 +73,7 @@ func compact(ctx context.Context, client *clientv3.Client) error {
 	})
 }
 
-// runJob records the calls of a job. Its pause is the period of the order.
+// runJob records the calls of a job. The order's period is the pause of the job.
 func (l *load) runJob(client *clientv3.Client, o order, calls *tally) {
 	ctx, cancel := context.WithTimeout(context.Background(), jobTime)
 	defer cancel()
