@@ -135,6 +135,11 @@ pub struct StartOptions {
     /// [`Dropped`](crate::ProposeError::Dropped). A request without an answer could otherwise be applied twice.
     #[doc(hidden)]
     pub answers_each_request: bool,
+    /// Whether the state may be damaged, so that the member cannot send snapshots. The default is false.
+    ///
+    /// The member then also loads the entries before its snapshot, up to [`NodeConfig::catch_up_bytes`].
+    #[doc(hidden)]
+    pub state_may_be_damaged: bool,
     /// Whether election timeouts are always random, as in etcd. The simulator compares them with the fixed ones.
     #[doc(hidden)]
     pub has_random_timeouts: bool,
@@ -160,6 +165,7 @@ impl Default for StartOptions {
             state_may_be_ahead: false,
             is_only_founder: false,
             answers_each_request: false,
+            state_may_be_damaged: false,
             has_random_timeouts: false,
             has_plain_heartbeats: false,
             early_commit: EarlyCommit::Off,

@@ -18,6 +18,13 @@ impl Store {
         self.shared.read().is_verified
     }
 
+    /// Returns whether the store was built from a damaged file. Any of its data may then be wrong.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_suspect(&self) -> bool {
+        self.shared.read().is_suspect
+    }
+
     /// Compares about `bytes` of the file with their checksums, from `offset` on. Returns the offset
     /// to go on with, or `None` at the end of the file. It waits for the disk, and changes no cache.
     ///

@@ -62,10 +62,10 @@ impl Store {
                 None => hashing.advance(&self.shared)?,
             }
         };
-        // Two damaged members that have skipped a compaction would have equal hashes.
+        // Two members that have skipped a compaction, or have opened the same damage, would have equal hashes.
         // They could then outvote the healthy member.
         let keeps_rows = self.shared.read().compaction.keeps_rows;
-        self.damage().filter(|_| keeps_rows).map_or(Ok(()), Err)?;
+        self.damage().filter(|_| keeps_rows || self.is_suspect()).map_or(Ok(()), Err)?;
         let RowsHash { last, compacted, .. } = hashing.target;
         Ok(HashKv { hash, hash_revision: last, compact_revision: compacted, revision: current })
     }

@@ -7,6 +7,7 @@ use crate::index::Index;
 use crate::lease::{LeaseRow, Leases};
 use crate::revision::Revision;
 use crate::state::{Saved, State, WrittenKeys};
+use crate::store::Options;
 use crate::unsaved::Unsaved;
 use crate::{saved_versions, schema};
 use bytes::BytesMut;
@@ -16,12 +17,13 @@ use std::sync::Arc;
 
 impl State {
     /// Reads the state of a database.
-    pub(crate) fn load(database: Database, lease_ttl_min: i64) -> Result<Self, Error> {
+    pub(crate) fn load(database: Database, options: &Options) -> Result<Self, Error> {
         create_buckets(&database)?;
         let mut state = Self {
             saved: Saved::new(&database, 0)?,
             database: Arc::new(database),
             is_verified: false,
+            is_suspect: false,
             saving: Vec::new(),
             unsaved: Unsaved::default(),
             written: WrittenKeys::default(),
@@ -38,10 +40,17 @@ impl State {
             failure: None,
         };
         // Keys refer to leases, so the leases come first.
-        state.load_leases(lease_ttl_min)?;
+        state.load_leases(options.lease_ttl_min)?;
         state.load_rows()?;
         // Now hardly any page is left to read.
-        state.is_verified = state.database.verify()?;
+        match state.database.verify() {
+            Err(_) if options.accepts_damage && state.database.damage().is_some() => {
+                // Without the mark, the next commit would give the damaged pages a right checksum.
+                state.database.condemn()?;
+                state.is_suspect = true;
+            }
+            verified => state.is_verified = verified?,
+        }
         let snapshot = state.saved.snapshot.clone();
         let finished = compaction_revision(&snapshot, schema::FINISHED_COMPACTION)?;
         let scheduled = compaction_revision(&snapshot, schema::SCHEDULED_COMPACTION)?;

@@ -20,6 +20,8 @@ pub(crate) struct State {
     pub(crate) database: Arc<Database>,
     /// Whether checksums have shown that the file was intact when it was opened.
     pub(crate) is_verified: bool,
+    /// Whether the file was damaged when it was opened.
+    pub(crate) is_suspect: bool,
     /// The last commit.
     pub(crate) saved: Saved,
     /// The changes that the next commits write to the file, each with a commit of its own.

@@ -45,11 +45,19 @@ pub struct Options {
     /// The size from which a response to a watch is split, if its client allows it. 2 MiB by
     /// default.
     pub watch_fragment_bytes: usize,
+    /// Whether a file opens although its checksum is wrong. The store is then [suspect](Store::is_suspect).
+    #[doc(hidden)]
+    pub accepts_damage: bool,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self { lease_ttl_min: 2, large_lease_keys: 1000, watch_fragment_bytes: 2 << 20 }
+        Self {
+            lease_ttl_min: 2,
+            large_lease_keys: 1000,
+            watch_fragment_bytes: 2 << 20,
+            accepts_damage: false,
+        }
     }
 }
 
@@ -205,7 +213,7 @@ impl Store {
     ///
     /// The database cannot be read, is damaged, or is not etcd's.
     pub fn open(database: Database, options: Options) -> Result<Self, Error> {
-        let state = State::load(database, options.lease_ttl_min)?;
+        let state = State::load(database, &options)?;
         let shared = Shared {
             committing: Mutex::default(),
             applying: Mutex::default(),

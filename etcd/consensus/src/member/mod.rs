@@ -15,6 +15,7 @@ mod job;
 mod kept_entries;
 mod late_writes;
 mod losses;
+mod old_entries;
 mod open;
 mod propose;
 mod reads;

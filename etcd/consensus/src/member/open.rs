@@ -19,6 +19,7 @@ use super::handover::Handover;
 use super::job::committed;
 use super::late_writes::LateWrites;
 use super::losses::Losses;
+use super::old_entries::load_old_entries;
 use super::reads::Reads;
 use super::restart::{begin_at_state, catch_up_commit, is_stale, restart, review};
 use super::snapshot::{IncomingSnapshot, SentSnapshots, SnapshotSchedule};
@@ -138,6 +139,9 @@ impl<S: StateMachine> Member<S> {
         }
         // Until now the witness has shown an accepted loss. A forced start that fails must leave it so.
         wal.keep_witness()?;
+        if options.state_may_be_damaged {
+            load_old_entries(&**disk, &wal_dir, config.catch_up_bytes, &mut stored)?;
+        }
         let mut raft = Raft::new(raft_config(&config), stored)?;
         raft.limit_probes(PROBE_BYTES_MAX);
         raft.ignore_old_refusals();

@@ -92,10 +92,10 @@ fn run(config: &mut Config) -> Result<(), StartError> {
     founders::check_flags(config).map_err(ClusterError::from)?;
     format_0::refuse(&config.data_dir()).map_err(StartError::Node)?;
     raise_file_limit();
-    let (mut process, mut room) = (Process::default(), Room::default());
+    let (mut process, mut room, mut accepts_damage) = (Process::default(), Room::default(), false);
     loop {
         let watch = Arc::default();
-        let error = match start::run(config, &watch, &mut process) {
+        let error = match start::run(config, &watch, &mut process, accepts_damage) {
             Err(error @ StartError::Damaged { .. }) => error,
             // If the member cannot even open its files at the first start, the operator gets the error at once.
             Err(error @ StartError::Full { .. }) if process.has_started => error,
@@ -108,7 +108,7 @@ fn run(config: &mut Config) -> Result<(), StartError> {
         let is_stopping = threads.handle.block_on(async {
             tokio::select! {
                 _ = process.stop_request(config)? => Ok(true),
-                cured = cure(config, error, &watch, &mut room) => cured.map(|()| false),
+                cured = cure(config, error, &watch, &mut room, &mut accepts_damage) => cured.map(|()| false),
             }
         })?;
         if is_stopping {
@@ -122,12 +122,14 @@ fn run(config: &mut Config) -> Result<(), StartError> {
 
 /// Waits for free disk space or replaces the database, so that the member can restart.
 ///
-/// If that fails, returns the error with which the member ends.
+/// Sets `accepts_damage` if the member shall restart with its damaged database instead. If that has failed too, returns
+/// the error with which the member ends.
 async fn cure(
     config: &Config,
     error: StartError,
     watch: &Arc<DiskWatch>,
     room: &mut Room,
+    accepts_damage: &mut bool,
 ) -> Result<(), StartError> {
     // A thread that still has a file could write to it during the next run.
     let closed = timeout(CLOSE_TIME_MAX, async {
@@ -144,13 +146,23 @@ async fn cure(
             if copy.is_none() {
                 error!(cause = Sickness::Damaged.name(), "this member is damaged: {cause}");
             }
-            // The operator loses data by following the usual advice, so print that advice last.
-            Box::pin(mend::run(config, copy)).await.map_err(|why| {
-                StartError::Node(format!(
+            // A member that has stopped by itself, to install a copy, can run with its file.
+            let can_vote = !std::mem::take(accepts_damage) || copy.is_some();
+            match Box::pin(mend::run(config, copy, can_vote)).await {
+                Ok(()) => Ok(()),
+                Err(why) if can_vote && why.is_about_others() => {
+                    warn!(
+                        "this member cannot mend itself: {why}. It tries to start as a voter that serves no client"
+                    );
+                    *accepts_damage = true;
+                    Ok(())
+                }
+                // The operator loses data by following the usual advice, so print that advice last.
+                Err(why) => Err(StartError::Node(format!(
                     "this member cannot mend itself: {why}. Try to change that before you replace the member or \
                     restore a backup. The damage: {text}"
-                ))
-            })
+                ))),
+            }
         }
         StartError::Full { ref cause, .. } => {
             error!(

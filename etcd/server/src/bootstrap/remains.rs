@@ -32,7 +32,10 @@ impl Remains {
             && is_about(&dir.database, error)
         {
             // A member of a larger cluster mends itself, or is replaced.
-            return match (dir.is_alone == Some(true)).then(|| log_since_founding(dir)).flatten() {
+            if dir.is_alone != Some(true) {
+                return Self::Unknown;
+            }
+            return match log_since_founding(dir) {
                 Some(log) if log.has_witness => Self::WholeLog,
                 Some(_) => Self::UnprovenLog,
                 None => Self::Unknown,

@@ -10,7 +10,7 @@ use super::threads::ClientThreads;
 use super::{defrag, mend, stop_mark, systemd};
 use crate::config::{Config, ConfigError};
 use crate::member::Member;
-use crate::member::health::{DiskWatch, Health};
+use crate::member::health::{Condition, DiskWatch, Health};
 use crate::peer::{ListingHandler, PeerHandler, learn_patch};
 use crate::state::{ClusterVersion, MemberAttributes, io_error, is_about};
 use crate::tasks::{InitialCheckError, check_initially, publish, publish_again, v2};
@@ -30,6 +30,9 @@ const PUBLISH_PAUSE: Duration = Duration::from_millis(100);
 
 /// How long a member that has stopped its transport may take to end.
 const ENDING_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// How much of its log a damaged member keeps in memory. By default, the log's files have a little more.
+const DAMAGED_LOG_BYTES: u64 = 256 << 20;
 
 /// Why the member does not start.
 #[derive(Debug, Error)]
@@ -123,13 +126,16 @@ impl Process {
 }
 
 /// Runs the member once, and reports all its disk operations to `watch`.
+///
+/// With `accepts_damage`, it also opens a database whose checksum is wrong. It then votes, and serves no client.
 pub(super) fn run(
     config: &Config,
     watch: &Arc<DiskWatch>,
     process: &mut Process,
+    accepts_damage: bool,
 ) -> Result<(), StartError> {
     let threads = ClientThreads::start(config.client_threads).map_err(StartError::Thread)?;
-    let (assembly, mut ports) = start(config, watch, &threads)?;
+    let (assembly, mut ports) = start(config, watch, &threads, accepts_damage)?;
     process.has_started = true;
     threads.handle.block_on(async {
         let stop_request = process.stop_request(config)?;
@@ -164,6 +170,7 @@ fn start(
     config: &Config,
     watch: &Arc<DiskWatch>,
     threads: &ClientThreads,
+    accepts_damage: bool,
 ) -> Result<(Assembly, Ports), StartError> {
     let disk = watch.watch(config.world.disk());
     // This comes before TLS, which may write a certificate into the directory.
@@ -183,6 +190,12 @@ fn start(
     node.http_handler = Some(Arc::new(handler.clone()));
     node.clients = Some(threads.handle.clone());
     configure(config, &mut node, &mut options);
+    if accepts_damage {
+        // The member can send no snapshot, so its log must serve a healthy member that is behind.
+        let affordable = config.host.memory_bytes.map_or(u64::MAX, |limit| limit / 8);
+        node.catch_up_bytes = node.catch_up_bytes.max(DAMAGED_LOG_BYTES.min(affordable));
+        (node.catch_up_entries, options.state_may_be_damaged) = (u64::MAX, true);
+    }
     let prepare = |node: &_, state: &_| {
         threads.handle.block_on(learn_patch(node, state, &ports.peer_client()))
     };
@@ -192,6 +205,9 @@ fn start(
     let (world, health) = (config.world.clone(), Health::new(watch.clone()));
     let Config { mends: gives_copies, has_strict_renewals, .. } = *config;
     let member = Member { world, health, gives_copies, has_strict_renewals, ..member };
+    if member.store().is_suspect() {
+        member.health.advance(Condition::after_damage);
+    }
     let assembly = Assembly::new(member, &config.clients, config.tls.client_cert_auth);
     handler.attach(&assembly.member);
     Ok((assembly, ports))

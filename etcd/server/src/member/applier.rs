@@ -93,9 +93,11 @@ impl Applier {
     ///
     /// The file cannot be read, or is not etcd's. `Unsupported` if it has something that the member
     /// cannot honour, such as the version of a newer etcd.
-    pub fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> io::Result<Self> {
+    pub fn open(disk: Arc<dyn Disk>, dir: &Path, mut options: Options) -> io::Result<Self> {
         let file = dir.join("db");
         let state = State::open(&*disk, &file, options.clone())?;
+        // A database from a leader must be intact.
+        options.accepts_damage = false;
         let (applied, _) = state.store.saved_index().map_err(|error| io_error(&file, &error))?;
         let (applied, started) = (Mutex::new(applied), Instant::now());
         let commit_seconds = disk_histogram(

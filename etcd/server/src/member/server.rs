@@ -37,7 +37,7 @@ impl Server {
         listener: TcpListener,
         disk: Arc<dyn Disk>,
     ) -> Result<Self, NodeError> {
-        let open = Self::opener(&config, disk.clone());
+        let open = Self::opener(&config, disk.clone(), false);
         Ok(Self { node: Node::start(config, open, listener, disk)? })
     }
 
@@ -53,7 +53,8 @@ impl Server {
         prepare: impl FnOnce(&NodeConfig, &State),
         adjust: impl FnOnce(&mut TransportConfig),
     ) -> Result<Self, NodeError> {
-        let (open, files) = (Self::opener(&config, disk.clone()), disk.clone());
+        let files = disk.clone();
+        let open = Self::opener(&config, disk.clone(), options.state_may_be_damaged);
         let open = |dir: &Path| {
             let mut applier = create_database(&*files, dir).and_then(|()| open(dir))?;
             applier.pace = CommitPace::of(service);
@@ -85,7 +86,7 @@ impl Server {
         disk: &Arc<dyn Disk>,
     ) -> Result<Member<Applier>, NodeError> {
         let (open, options) =
-            (Self::opener(&config, disk.clone()), for_files_of_etcd(&config, options));
+            (Self::opener(&config, disk.clone(), false), for_files_of_etcd(&config, options));
         let open = |dir: &Path| create_database(&**disk, dir).and_then(|()| open(dir));
         Member::open_with(config, &options, open, disk, 0)
     }
@@ -94,8 +95,10 @@ impl Server {
     fn opener(
         config: &NodeConfig,
         files: Arc<dyn Disk>,
+        accepts_damage: bool,
     ) -> impl FnOnce(&Path) -> io::Result<Applier> + use<> {
         let mut options = raftwire_mvcc::Options::default();
+        options.accepts_damage = accepts_damage;
         options.watch_fragment_bytes = message_bytes_max(config);
         // As in etcd, a lease lives for at least 1.5 election timeouts.
         let ttl_min = (config.election_timeout().as_millis() * 3).div_ceil(2000);

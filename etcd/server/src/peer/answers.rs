@@ -149,6 +149,10 @@ async fn answer_running_hash(member: &Member, revision: &str) -> HttpResponse {
     let Ok(revision) = revision.parse() else {
         return HttpResponse::error(400, "invalid revision");
     };
+    // Two members with the same damage would outvote a healthy one.
+    if member.store().is_suspect() {
+        return HttpResponse::error(503, &Error::Damaged.to_string());
+    }
     if revision > member.store().revision()
         && let Err(error) = member.read().await
     {

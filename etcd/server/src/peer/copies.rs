@@ -4,7 +4,7 @@
 //! damaged member                       healthy member
 //!       ── COPY, with a random token ──▶
 //!       ◀── MENDING, with that token ──     at the address that the cluster has for the damaged member
-//!       ◀── the revision of the copy ──     after a linearizable read, if a quorum runs
+//!       ◀── the revision of the copy ──     after a linearizable read
 //!       ── COPY_PART, until one is empty ──▶
 //! ```
 //!
@@ -40,10 +40,8 @@ const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
 const TOKEN: &str = "X-Raftwire-Token";
 /// The response body with which the damaged member confirms the token.
 const CONFIRMED: &str = "mending";
-/// The answer of a stopped, damaged member to a request without its token.
-const DAMAGED: &str = "damaged";
 
-/// The body of a request to [`COPY`] and to [`COPY_PART`].
+/// The body of a request to [`COPY`] and to [`COPY_PART`]. Older releases also send a field 4, which is ignored.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct CopyRequest {
     #[prost(uint64, tag = "1")]
@@ -53,9 +51,6 @@ pub(crate) struct CopyRequest {
     /// How many bytes the member has received.
     #[prost(uint64, tag = "3")]
     offset: u64,
-    /// Too few voters run for a linearizable read.
-    #[prost(bool, tag = "4")]
-    lacks_quorum: bool,
 }
 
 /// The damaged member's side.
@@ -64,36 +59,24 @@ impl CopyRequest {
         let mut random = [0; 16];
         getrandom::fill(&mut random).map_err(|error| io::Error::other(error.to_string()))?;
         let token = format!("{:032x}", u128::from_le_bytes(random));
-        Ok(Self { member: member.0, token, offset: 0, lacks_quorum: false })
+        Ok(Self { member: member.0, token, offset: 0 })
     }
 
     /// Answers a request at the peer port while this member does not run.
     pub(crate) fn answer<B>(&self, request: &Request<B>) -> Response<String> {
         let is_own =
             request.headers().get(TOKEN).is_some_and(|it| is_same(&self.token, it.as_bytes()));
-        if request.uri().path() == MENDING {
-            return Response::new(if is_own { CONFIRMED } else { DAMAGED }.to_owned());
+        if request.uri().path() == MENDING && is_own {
+            return Response::new(CONFIRMED.to_owned());
         }
         let mut response = Response::new("the member is starting\n".to_owned());
         *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
         response
     }
 
-    /// Returns whether another member has stopped, and needs a copy too.
-    pub(crate) async fn is_needed_at(client: &PeerClient, urls: &[PeerUrl]) -> bool {
-        let Ok(request) = Request::get(MENDING).body(Bytes::new()) else { return false };
-        client.ask_any(urls, &request).await.is_some_and(|it| it.body() == DAMAGED)
-    }
-
     /// Asks a member to begin a copy. Returns the revision of the copy.
-    pub(crate) async fn begin(
-        &self,
-        client: &PeerClient,
-        urls: &[PeerUrl],
-        lacks_quorum: bool,
-    ) -> io::Result<i64> {
-        let request = Self { lacks_quorum, ..self.clone() };
-        Ok(i64::decode(request.send(client, urls, COPY).await?)?)
+    pub(crate) async fn begin(&self, client: &PeerClient, urls: &[PeerUrl]) -> io::Result<i64> {
+        Ok(i64::decode(self.send(client, urls, COPY).await?)?)
     }
 
     /// Fetches the bytes of the database copy at `offset`. Returns no bytes at the end of the copy.
@@ -169,9 +152,7 @@ impl Copies {
                 return Ok(None);
             }
             // After the read, the copy has each entry that the damaged member knows to be committed.
-            if !request.lacks_quorum {
-                member.read().await?;
-            }
+            member.read().await?;
             member.check_sound()?;
             member.wait_for_store(|store| Some(store.freeze())).await
         };

@@ -37,7 +37,9 @@ pub(crate) async fn check_initially(
     others: &Others,
 ) -> Result<(), InitialCheckError> {
     let id = member.id;
-    if !member.config.upkeep.gates.is_on(Gate::InitialCorruptCheck) {
+    // A member that knows of its damage serves no data, and the others may need its vote.
+    if !member.config.upkeep.gates.is_on(Gate::InitialCorruptCheck) || member.check_sound().is_err()
+    {
         return Ok(());
     }
     info!("local-member-id" = %id, "starting initial corruption check");

@@ -214,24 +214,20 @@ fn two_of_three_mend_themselves_at_their_start_from_a_member_that_is_behind() {
     let cluster = start(true, Program::Raftwire);
     cluster.assert_equal();
     cluster[3].stop();
+    // The damage is in an old revision, so the keys of each damaged member confirm the copy.
+    cluster[1].put("account", "closed");
     cluster[1].put("acknowledged", "value");
     for number in [1, 2] {
         cluster[number].stop();
         flip_at(&cluster, number);
     }
-    cluster.start_member(3);
-    until_true("it answers members", || {
-        http_send(&cluster[3].peer_address, "GET /members", "", &[]).is_some_and(|it| it.0 == 200)
-    });
     cluster[1].start(Program::Raftwire);
-    // For all that member 1 knows, member 2 may have the only right data.
-    cluster[1].wait_for_log("even if it is damaged too");
+    cluster[1].wait_for_log("as a voter that serves no client");
+    cluster.start_member(3);
     cluster[2].start(Program::Raftwire);
     assert_two_mend(&cluster);
     let pairs = cluster[1].pairs();
-    assert!(
-        pairs.contains_key("acknowledged") && pairs["account"].value.starts_with(RIGHT.as_bytes())
-    );
+    assert!(pairs.contains_key("acknowledged") && pairs["account"].value == "closed");
 }
 
 /// Forces a member whose files are as right after it has mended itself. Then `next` takes over, and the cluster grows.

@@ -1,12 +1,13 @@
 //! Fetches a copy of the database from one member, and compares it with the others.
 //!
-//! If a majority of the voters runs, it must confirm the copy. Otherwise all voters that do not run must be damaged too,
-//! and no member may contradict. An absent voter may have the only right data, and the source and its copy would outvote it.
+//! More than half of the voters must have the keys of the copy, and the sender must not be the only one. The damaged
+//! member counts too if it runs: when its own keys are those of the copy, the damage is elsewhere in its file.
 
 use super::{MendError, PAUSE, SPARE_BYTES, Staged};
 use crate::bootstrap::data_dir::snap_dir;
 use crate::bootstrap::roll_call;
 use crate::config::Config;
+use crate::member::Member;
 use crate::peer::{CopyRequest, NoHash, PeerClient, PeerHash, Peers, Running};
 use crate::state::State;
 use futures_util::future::join_all;
@@ -17,7 +18,7 @@ use raftwire_storage::wal::Metadata;
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tracing::warn;
 
 /// How long a member may take to list the members.
@@ -36,9 +37,11 @@ pub(super) struct Fetcher<'a> {
     pub(super) commit: u64,
     pub(super) client: &'a PeerClient,
     pub(super) request: CopyRequest,
+    /// This member, if it runs.
+    pub(super) member: Option<&'a Member>,
 }
 
-/// The hashes of the other members at the revision of the copy.
+/// The hashes of the members at the revision of the copy.
 struct Hashes {
     revision: i64,
     running: Vec<(MemberId, Running)>,
@@ -47,8 +50,6 @@ struct Hashes {
 
 impl Fetcher<'_> {
     /// Repeats [`fetch`](Self::fetch) while it fails because a voter is absent.
-    ///
-    /// Two damaged members can mend only while both are running. If each exited instead, they might never overlap.
     pub(super) async fn fetch_when_present(&self, known: &Addresses) -> Result<Staged, MendError> {
         let mut has_warned = false;
         loop {
@@ -65,20 +66,24 @@ impl Fetcher<'_> {
 
     /// Writes a durable and checked copy.
     pub(super) async fn fetch(&self, known: &Addresses) -> Result<Staged, MendError> {
-        let (peers, lacks_quorum) = self.find_peers(known).await?;
+        let peers = self.find_peers(known).await?;
         // The next attempt should not depend on the same member.
         let mut sources: Vec<_> = peers.urls.iter().collect();
         fastrand::shuffle(&mut sources);
         let mut refusals = Vec::new();
         for (&id, urls) in sources {
-            match self.request.begin(self.client, urls, lacks_quorum).await {
+            match self.request.begin(self.client, urls).await {
                 Ok(revision) => {
                     let copy = Staged::new(self.config, id);
                     // The members remember the hashes of a revision only for a while, so they are asked at once.
-                    let (hashes, received) =
-                        tokio::join!(ask_hashes(&peers, revision), self.receive(&copy, urls));
+                    let (mut hashes, own, received) = tokio::join!(
+                        ask_hashes(&peers, revision),
+                        self.own_hash(revision),
+                        self.receive(&copy, urls)
+                    );
                     received?;
-                    return self.check(&copy, &hashes, lacks_quorum).map(|()| copy);
+                    hashes.running.extend(own);
+                    return self.check(&copy, &hashes).map(|()| copy);
                 }
                 Err(error) => refusals.push(format!("{id}: {error}")),
             }
@@ -86,10 +91,17 @@ impl Fetcher<'_> {
         Err(MendError::NoCopy(refusals.join("; ")))
     }
 
-    /// Returns the other members that answer, and whether they are too few for a quorum.
+    async fn own_hash(&self, revision: i64) -> Option<(MemberId, Running)> {
+        let member = self.member?;
+        member.read().await.ok()?;
+        let hash = member.store().running_hash(revision);
+        Some((member.id, Running::Hash { hash, revision: None }))
+    }
+
+    /// Returns the other members that answer. Fails unless a quorum runs.
     ///
     /// Asks the `known` members for the member list, because the local log may lack new members.
-    async fn find_peers(&self, known: &Addresses) -> Result<(Peers<'_>, bool), MendError> {
+    pub(super) async fn find_peers(&self, known: &Addresses) -> Result<Peers<'_>, MendError> {
         let owner = self.owner;
         let ask = async |urls: &Vec<PeerUrl>| {
             let answer = roll_call::ask(urls, self.client, ANSWER_TIME_MAX).await.ok()?;
@@ -104,25 +116,20 @@ impl Fetcher<'_> {
             .zip(&answers)
             .filter_map(|(it, list)| list.as_ref().and(Some(it)))
             .collect();
+        let runs =
+            |id| urls.contains_key(&MemberId(id)) || self.member.is_some_and(|it| it.id.0 == id);
         let has_quorum = answers.iter().flatten().any(|list| {
             let voters = || list.iter().filter(|it| !it.is_learner);
-            voters().filter(|it| urls.contains_key(&MemberId(it.id))).count() > voters().count() / 2
+            voters().filter(|it| runs(it.id)).count() > voters().count() / 2
         });
-        if urls.is_empty() {
-            return Err(MendError::NoMajority);
+        if !has_quorum {
+            let mut listed = answers.iter().flatten().flatten();
+            let absent = listed.find(|it| !it.is_learner && !runs(it.id) && it.id != owner.member);
+            return Err(
+                absent.map_or(MendError::NoMajority, |it| MendError::Absent(MemberId(it.id)))
+            );
         }
-        for voter in answers.iter().flatten().flatten().filter(|it| !has_quorum && !it.is_learner) {
-            let (id, address) = (MemberId(voter.id), voter.urls());
-            if id.0 == owner.member || urls.contains_key(&id) {
-                continue;
-            }
-            let is_damaged =
-                timeout(ANSWER_TIME_MAX, CopyRequest::is_needed_at(self.client, &address));
-            if !is_damaged.await.unwrap_or(false) {
-                return Err(MendError::Absent(id));
-            }
-        }
-        Ok((Peers { client: self.client, cluster_id: owner.cluster, urls }, !has_quorum))
+        Ok(Peers { client: self.client, cluster_id: owner.cluster, urls })
     }
 
     async fn receive(&self, copy: &Staged, urls: &[PeerUrl]) -> Result<(), MendError> {
@@ -149,7 +156,6 @@ impl Fetcher<'_> {
         &self,
         copy: &Staged,
         Hashes { revision, running, of_etcd }: &Hashes,
-        lacks_quorum: bool,
     ) -> Result<(), MendError> {
         let state = State::open(&*copy.disk, &copy.path, Options::default())?;
         let (store, members) = (&state.store, state.cluster().members());
@@ -157,11 +163,7 @@ impl Fetcher<'_> {
         let need = |holds: bool, fault| holds.then_some(()).ok_or(MendError::BadCopy(fault));
         need(store.is_verified(), "it has no checksums")?;
         need(store.revision() == *revision, "it has another revision than announced")?;
-        // Without a quorum the source cannot catch up. The log of this member has the later entries.
-        need(
-            lacks_quorum || index >= self.commit,
-            "it lacks entries that this member has committed",
-        )?;
+        need(index >= self.commit, "it lacks entries that this member has committed")?;
         need(members.iter().any(|it| it.id == self.owner.member), "it lacks this member")?;
 
         // Whether each member with a comparable hash agrees.
@@ -181,13 +183,14 @@ impl Fetcher<'_> {
                 }
             }
         }
-        if lacks_quorum {
-            need(agrees.values().all(|it| *it), "another member has other data")?;
-            return need(!agrees.is_empty(), "no member has confirmed its hash");
-        }
         let voters = || members.iter().filter(|member| !member.is_learner);
         let votes = voters().filter(|voter| agrees.get(&voter.id) == Some(&true)).count();
-        need(votes > voters().count() / 2, "no majority has confirmed its hash")
+        need(votes > voters().count() / 2, "no majority has confirmed its hash")?;
+        // The only voter is a majority by itself.
+        need(
+            agrees.values().filter(|it| **it).count() > 1,
+            "only its sender has confirmed its hash",
+        )
     }
 }
 

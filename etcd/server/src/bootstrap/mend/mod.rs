@@ -3,6 +3,9 @@
 //! The log stays as it is. So the member keeps its id, its vote, and each entry that it has acknowledged. The copy may
 //! have later entries than the log, as etcd's database may after a kill. The leader sends those again.
 //!
+//! A starting member that gets no copy opens its damaged file, so that the others have its vote. It serves no client,
+//! and keeps asking for a copy like a member that has found damage while it runs.
+//!
 //! ```text
 //! staged   the file of the copy, and how it takes the place of the database
 //! fetch    gets the copy, and compares it with the others
@@ -60,8 +63,10 @@ pub(super) enum MendError {
     NoRoom,
     #[error("the healthy members are no majority")]
     NoMajority,
-    #[error("the healthy members are no majority. Start member {0}, even if it is damaged too")]
+    #[error("the healthy members are no majority. Start member {0}")]
     Absent(MemberId),
+    #[error("it knows no other member")]
+    Alone,
     #[error("no healthy member gives a copy: {0}")]
     NoCopy(String),
     #[error("the copy is of no use: {0}")]
@@ -72,6 +77,13 @@ pub(super) enum MendError {
     Disk(#[from] DiskError),
     #[error("{0}")]
     Io(#[from] io::Error),
+}
+
+impl MendError {
+    /// Returns whether the other members are the obstacle. They may then need the vote of this one.
+    pub(super) const fn is_about_others(&self) -> bool {
+        matches!(self, Self::NoMajority | Self::Absent(_) | Self::NoCopy(_) | Self::BadCopy(_))
+    }
 }
 
 /// Waits until the running member has found damage and fetched a copy of the database.
@@ -125,7 +137,8 @@ async fn fetch_while_running(config: &Config, assembly: &Assembly) -> Result<Sta
     member.copy_token.send_replace(Some(request.token.clone()));
     let (owner, commit) =
         (Metadata { member: member.id.0, cluster: cluster_id }, member.status().commit);
-    let copy = Fetcher { config, owner, commit, client, request }.fetch(&urls).await?;
+    let fetcher = Fetcher { config, owner, commit, client, request, member: Some(member) };
+    let copy = fetcher.fetch(&urls).await?;
     let mut dir = copy.data_dir(config);
     dir.is_held = true;
     dir.check()?;
@@ -164,7 +177,12 @@ async fn check_majority(
     assembly: &Assembly,
     stays: impl Fn(MemberId) -> bool,
 ) -> Result<Vec<(MemberId, Report)>, MendError> {
-    let (reports, quorum) = assembly.others.reports_of_voters().await;
+    let (reports, mut quorum) = assembly.others.reports_of_voters().await;
+    // Of two voters, the other one is never a quorum. A member that was damaged at its start extends that outage by one
+    // restart. Otherwise it could never serve again.
+    if reports.len() == 1 && assembly.member.store().is_suspect() {
+        quorum = 1;
+    }
     let well = reports.iter().filter(|(_, report)| report.may_be_well()).count();
     let unwell =
         reports.iter().filter(|(_, it)| matches!(it, Report::Known(_)) && !it.may_be_well());
@@ -203,24 +221,31 @@ fn check_allowed(config: &Config) -> Result<(), MendError> {
 }
 
 /// Replaces the database of a stopped member. Uses the `fetched` copy if that is still valid.
-pub(super) async fn run(config: &Config, fetched: Option<Staged>) -> Result<(), MendError> {
+///
+/// If the member `can_vote` with its damaged file, this asks the others only once, because they may be waiting for that vote.
+pub(super) async fn run(
+    config: &Config,
+    fetched: Option<Staged>,
+    can_vote: bool,
+) -> Result<(), MendError> {
     let dir = DataDir::new(config, config.world.disk());
     let _locked = config.world.disk().open_database(&dir.database)?;
     // The leader may have sent a snapshot that is newer than the fetched copy.
     let copy = match fetched.and_then(|copy| copy.check(config).ok()) {
         Some(copy) => copy,
-        None => fetch_while_stopped(config, &dir).await?.check(config)?,
+        None => fetch_while_stopped(config, &dir, can_vote).await?.check(config)?,
     };
     copy.install(config)
 }
 
-async fn fetch_while_stopped(config: &Config, dir: &DataDir) -> Result<Staged, MendError> {
+async fn fetch_while_stopped(
+    config: &Config,
+    dir: &DataDir,
+    can_vote: bool,
+) -> Result<Staged, MendError> {
     // A crash may have left a copy, which takes room.
     staged::remove(&*config.world.disk(), &dir.snap)?;
-    let allowed = match check_allowed(config) {
-        Err(MendError::Off) => return Err(MendError::Off),
-        allowed => allowed,
-    };
+    let allowed = check_allowed(config);
     if config.founding.force_new_cluster {
         return Err(MendError::Forced);
     }
@@ -230,19 +255,22 @@ async fn fetch_while_stopped(config: &Config, dir: &DataDir) -> Result<Staged, M
     log.check_continues(&snapshot)?;
     let known = log.other_members(&snapshot);
     if known.is_empty() {
-        return Err(MendError::NoMajority);
+        return Err(MendError::Alone);
     }
     let ports = Ports::open_stopped(config, true).map_err(io::Error::other)?;
     let request = CopyRequest::new(MemberId(log.owner.member))?;
     let (asked, client) = (request.clone(), &ports.peer_client());
     let _peers = ports.answer_peers(move |call| asked.answer(&call))?;
     let _probes = ports.answer_sick(Sickness::Damaged)?;
-    if let Err(error) = allowed {
-        // Another damaged member may be waiting to hear that this one is damaged too.
-        sleep(ATTEMPTS * PAUSE).await;
-        return Err(error);
+    let (owner, commit) = (log.owner, log.commit);
+    let fetcher = Fetcher { config, owner, commit, client, request, member: None };
+    if can_vote {
+        // If the others lack a quorum, the member shall vote, even if it must not mend itself.
+        fetcher.find_peers(&known).await?;
+        allowed?;
+        return fetcher.fetch(&known).await;
     }
-    let fetcher = Fetcher { config, owner: log.owner, commit: log.commit, client, request };
+    allowed?;
     let mut had_bad_copy = false;
     for _ in 1..ATTEMPTS {
         match fetcher.fetch_when_present(&known).await {

@@ -35,18 +35,22 @@ pub(super) fn run(members: u8, flags: &str, script: impl AsyncFnOnce(&'static Cl
     });
 }
 
-fn falsify(mut bytes: Vec<u8>) -> Vec<u8> {
-    while let Some(place) = bytes.windows(RIGHT.len()).position(|it| it == RIGHT.as_bytes()) {
-        bytes[place..][..WRONG.len()].copy_from_slice(WRONG.as_bytes());
+fn falsify(mut bytes: Vec<u8>, right: &str, wrong: &str) -> Vec<u8> {
+    while let Some(place) = bytes.windows(right.len()).position(|it| it == right.as_bytes()) {
+        bytes[place..][..wrong.len()].copy_from_slice(wrong.as_bytes());
     }
     bytes
 }
 
 /// Changes a value in the file of a database, so that the checksum of its page fails.
 pub(super) fn flip(host: &Host) {
+    flip_text(host, RIGHT, WRONG);
+}
+
+pub(super) fn flip_text(host: &Host, right: &str, wrong: &str) {
     HARMED.with(|hosts| hosts.insert(host.number));
     let (disk, path) = (host.drive.disk(), Path::new(DATABASE));
-    let wrong = falsify(disk.contents(path).unwrap());
+    let wrong = falsify(disk.contents(path).unwrap(), right, wrong);
     disk.open(path).unwrap().write_durably_at(&wrong, 0).unwrap();
 }
 
@@ -66,7 +70,7 @@ pub(super) fn restart_with_wrong_value(host: &Host) {
         (Database::with_file(file, &Options::default()).unwrap(), Batch::new());
     for record in database.snapshot().bucket(b"key").unwrap().unwrap().range(..) {
         let (revision, pair) = record.unwrap();
-        batch.put("key", revision, falsify(pair.into()));
+        batch.put("key", revision, falsify(pair.into(), RIGHT, WRONG));
     }
     database.commit(batch).unwrap();
 }

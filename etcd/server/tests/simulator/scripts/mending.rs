@@ -1,7 +1,7 @@
 //! A member replaces its damaged database with a copy from a healthy member, but only where that is safe.
 
 use super::calls::{exists, put, status};
-use super::damage::{RIGHT, WRONG, flip, forbid_mending, restart_with_wrong_value, run};
+use super::damage::{RIGHT, WRONG, flip, flip_text, forbid_mending, restart_with_wrong_value, run};
 use super::failover::under_load;
 use super::{await_words, roles, run_seeds};
 use crate::cluster::events::{HARMED, await_incident};
@@ -136,7 +136,7 @@ fn a_member_takes_no_copy_that_the_majority_does_not_confirm() {
             restart_with_wrong_value(hosts[1]);
             await_words(1, "no majority has confirmed its hash").await;
             let copies: usize = (2..=3).map(|host| times_told(host, "sending a copy")).sum();
-            assert!((1..=2).contains(&copies), "one start has fetched {copies} copies");
+            assert_eq!(copies, 1, "one start has fetched several copies");
             assert!(file_has(hosts[0], "", WRONG) && !file_has(hosts[0], ".damaged", WRONG));
         });
     });
@@ -228,17 +228,141 @@ fn a_removed_member_gets_no_further_part_of_a_copy() {
     });
 }
 
+/// Makes the value that `flip` changes an old revision, which no read of current keys returns.
+async fn supersede(cluster: &'static Cluster) {
+    put(&mut Client::at(cluster, roles(cluster).0.number), "account", 0).await.unwrap();
+    sleep(ms(1000)).await;
+}
+
+/// Damages the databases of these members while they are down. No supervisor restarts them a second time.
+async fn restart_damaged(hosts: &[&'static Host]) -> Vec<impl Sized + use<>> {
+    for host in hosts {
+        host.kill();
+        flip(host);
+    }
+    sleep(ms(10)).await;
+    hosts.iter().map(|host| host.hold()).collect()
+}
+
+fn has_kept_its_file(host: &Host) -> bool {
+    file_has(host, "", WRONG) && !file_has(host, ".damaged", WRONG)
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_member_that_is_damaged_at_its_start_gives_the_healthy_one_a_quorum() {
+    run_seeds(6, |case| {
+        let checks = "--feature-gates=InitialCorruptCheck=true";
+        run(3, if case.seed % 2 == 0 { checks } else { SNAPSHOTS }, async |cluster| {
+            let (host, others) = roles(cluster);
+            let (absent, late) = (others[0].take_down(), others[1].take_down());
+            if case.seed % 3 == 0 {
+                forbid_mending(host);
+            }
+            let _no_restart = restart_damaged(&[host]).await;
+            sleep(ms(8000 * (case.seed % 2))).await;
+            drop(late);
+            await_service(cluster, others[1]).await;
+            put(&mut Client::at(cluster, others[1].number), "acknowledged", 0).await.unwrap();
+            let refusal = Client::at(cluster, host.number).read("account", "").await.unwrap_err();
+            assert!(has_kept_its_file(host), "{refusal}");
+
+            drop(absent);
+            let _ = host.drive.disk().remove(Path::new(&format!("{DATABASE}.damaged")));
+            Box::pin(await_mended(cluster, host)).await;
+            assert!(exists(&mut Client::at(cluster, host.number), "acknowledged").await);
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_damaged_file_stays_damaged_after_a_member_has_voted_with_it() {
+    run_seeds(2, |_| {
+        run(3, "", async |cluster| {
+            let (healthy, followers) = roles(cluster);
+            let (host, _absent) = (followers[0], followers[1].take_down());
+            drop(restart_damaged(&[host]).await);
+            for _ in 0..2 {
+                sleep(ms(5000)).await;
+                await_service(cluster, healthy).await;
+                put(&mut Client::at(cluster, healthy.number), "key", 0).await.unwrap();
+                let read = Client::at(cluster, host.number).read("account", "").await;
+                assert!(read.unwrap_err().message().contains("damaged"));
+                sleep(ms(1000)).await;
+                host.lose_power();
+            }
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn of_two_members_the_damaged_one_takes_only_a_copy_with_its_own_keys() {
+    run_seeds(4, |case| {
+        run(2, "", async |cluster| {
+            let (host, others) = roles(cluster);
+            if case.seed % 2 == 0 {
+                supersede(cluster).await;
+                let _no_restart = restart_damaged(&[host]).await;
+                return Box::pin(await_mended(cluster, host)).await;
+            }
+            // The damage is in the value of `b`, and the other member has a wrong `account`.
+            restart_with_wrong_value(others[0]);
+            host.kill();
+            flip_text(host, "third", "thirt");
+            await_words(host.number, "no majority has confirmed its hash").await;
+            sleep(ms(10_000)).await;
+            assert!(file_has(host, "", RIGHT) && !file_has(host, "", WRONG));
+            put(&mut Client::at(cluster, others[0].number), "key", 0).await.unwrap();
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn two_damaged_members_catch_up_the_third_which_is_behind_their_snapshots() {
+    run_seeds(6, |case| {
+        run(3, SNAPSHOTS, async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let (damaged, healthy) = ([leader, followers[0]], followers[1]);
+            let is_superseded = case.seed % 2 == 0;
+            let behind = healthy.take_down();
+            if is_superseded {
+                supersede(cluster).await;
+            }
+            for number in 0..150 {
+                let client = &mut Client::at(cluster, leader.number);
+                put(client, &format!("key{number}"), 0).await.unwrap();
+            }
+            let _no_restart = restart_damaged(&damaged).await;
+            sleep(ms(4000 * (case.seed % 3))).await;
+            drop(behind);
+            await_service(cluster, healthy).await;
+            assert!(exists(&mut Client::at(cluster, healthy.number), "key149").await);
+            if is_superseded {
+                for host in damaged {
+                    Box::pin(await_mended(cluster, host)).await;
+                }
+                return;
+            }
+            // The two agree on a wrong value. They must not outvote the third, which alone vouches for its copy.
+            sleep(ms(15_000)).await;
+            await_service(cluster, healthy).await;
+            assert!(damaged.into_iter().all(has_kept_its_file) && !file_has(healthy, "", WRONG));
+        });
+    });
+}
+
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_damaged_member_that_must_not_mend_itself_lets_another_one_mend() {
     run_seeds(2, |_| {
         run(3, "", async |cluster| {
+            supersede(cluster).await;
             let (_, followers) = roles(cluster);
             forbid_mending(followers[0]);
-            for host in &followers {
-                host.kill();
-                flip(host);
-            }
+            drop(restart_damaged(&followers).await);
             Box::pin(await_mended(cluster, followers[1])).await;
         });
     });
