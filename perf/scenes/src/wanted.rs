@@ -6,11 +6,10 @@ use crate::scene::{Event, Files, Kind, Scene};
 /// The arguments are a scene, and a difference that was found in that scene.
 type Covers = fn(&Scene, &Difference) -> bool;
 
-const WANTED: [(&str, Covers); 4] = [
+const WANTED: [(&str, Covers); 3] = [
     ("a leader whose log hangs ends the watches that ask for a leader", hung_leader_ends_watches),
     ("a stream that is silent for 5 s ends", silent_stream_ends),
     ("a damaged member answers no call until it is mended", damaged_member_refuses),
-    ("a damaged member without peers stays down", damaged_member_is_alone),
 ];
 
 /// Returns the name of the row that covers a difference.
@@ -54,6 +53,8 @@ fn damaged_member_refuses(
     let held = scene.events.get(1).map(|it| it.length).unwrap_or_default();
     let copy_ms = scene.links.bytes_per_s().map_or(0, |rate| scene.load.data_bytes * 1000 / rate);
     let is_covered = match key.measure {
+        // Nobody can give the only member a copy.
+        measure if scene.members == 1 => measure != Measure::Unfounded,
         // A failed call waits until a later one succeeds. So the limit on the wait also limits the failures.
         Measure::Failed => true,
         Measure::Longest => u128::from(*worse) < (held + scene.patience() / 2).as_millis(),
@@ -61,11 +62,6 @@ fn damaged_member_refuses(
         _ => false,
     };
     is_covered && damaged.any(|event| may_use(key, event.member))
-}
-
-fn damaged_member_is_alone(scene: &Scene, Difference { key, .. }: &Difference) -> bool {
-    let is_damaged = scene.has(|it| matches!(it, Kind::Damage { .. }));
-    scene.members == 1 && is_damaged && key.measure != Measure::Unfounded
 }
 
 /// Returns whether a figure includes calls to this member.
@@ -92,7 +88,7 @@ mod tests {
         let is_wanted = |megabits, ms| {
             let mut scene = Scene::draw(0);
             let kind = Kind::Damage { is_superseded: true, while_stopped: false };
-            scene.events = vec![Event { kind, ..scene.events[0] }];
+            (scene.members, scene.events) = (3, vec![Event { kind, ..scene.events[0] }]);
             (scene.links.megabits, scene.load.data_bytes) = (megabits, 12_500_000);
             let key =
                 Key { measure: Measure::Recovery, client: String::new(), call: String::new() };
