@@ -38,7 +38,7 @@ impl Store {
 
     /// Marks the file as damaged, because other members have other data. It waits for the disk.
     ///
-    /// The store goes on. But its snapshots cannot be read, and the file cannot be opened again.
+    /// The store goes on. But its snapshots cannot be read, and opening the file again reports the damage.
     ///
     /// # Errors
     ///

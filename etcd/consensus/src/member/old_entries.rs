@@ -3,7 +3,7 @@
 use raftwire::raftpb::{Entry, Wire};
 use raftwire_raft::{Position, StoredState};
 use raftwire_storage::disk::Disk;
-use raftwire_storage::wal::{RecordKind, WalError, WalReader};
+use raftwire_storage::wal::{RecordKind, SnapshotRecord, WalError, WalReader};
 use std::collections::VecDeque;
 use std::path::Path;
 
@@ -18,10 +18,18 @@ pub(super) fn load_old_entries(
 ) -> Result<(), WalError> {
     let (mut reader, mut old) = (WalReader::open(disk, dir)?, Run::default());
     while let Some(record) = reader.next_record()? {
-        let is_entry = record.kind == RecordKind::ENTRY;
-        let entry = is_entry.then(|| Entry::decode(&record.data).ok()).flatten();
-        if let Some(entry) = entry.filter(|it| it.index <= stored.compacted.index) {
-            old.push(entry, bytes_max);
+        match record.kind {
+            RecordKind::ENTRY => match Entry::decode(&record.data) {
+                Ok(entry) if entry.index > stored.compacted.index => {}
+                Ok(entry) => old.push(entry, bytes_max),
+                // The lost entry may have replaced earlier ones.
+                Err(_) => old = Run::default(),
+            },
+            RecordKind::SNAPSHOT => match SnapshotRecord::decode(&record.data) {
+                Ok(SnapshotRecord { index, term, .. }) => old.check(Position { index, term }),
+                Err(_) => old = Run::default(),
+            },
+            _ => {}
         }
     }
     if old.entries.back().map(position) == Some(stored.compacted) {
@@ -42,6 +50,14 @@ struct Run {
 }
 
 impl Run {
+    /// Drops all entries if a leader's snapshot has replaced them. Some of them were then never committed.
+    fn check(&mut self, snapshot: Position) {
+        let logged = self.entries.iter().rfind(|it| it.index == snapshot.index);
+        if logged.is_some_and(|it| it.term != snapshot.term) {
+            *self = Self::default();
+        }
+    }
+
     /// Adds an entry, which replaces those from its index on. Drops the oldest entries beyond `bytes_max`.
     fn push(&mut self, entry: Entry, bytes_max: u64) {
         // After a gap, no earlier entry is of use.
@@ -70,6 +86,39 @@ fn bytes_of(entry: &Entry) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use raftwire::raftpb::{Message, RaftMessage};
+    use raftwire_storage::disk::OsDisk;
+    use raftwire_storage::wal::{Metadata, Wal, WalOptions};
+    use std::ops::RangeInclusive;
+    use std::sync::Arc;
+
+    /// Logs the entries 1 to 5 in term 1, a snapshot at 3 with `term`, and then 4 to 6 in term 2.
+    /// Returns the first index that a start at entry 6 loads.
+    fn first_after_snapshot(term: u64) -> u64 {
+        let (disk, home): (Arc<dyn Disk>, _) =
+            (Arc::new(OsDisk::new()), tempfile::tempdir().unwrap());
+        let (dir, owner) = (&home.path().join("wal"), Metadata { member: 1, cluster: 1 });
+        let mut wal = Wal::create(disk.clone(), dir, owner, WalOptions::default()).unwrap();
+        let append = |wal: &mut Wal, indexes: RangeInclusive<u64>, term| {
+            indexes.for_each(|index| {
+                wal.append(Message::entry(&Entry { index, term, ..Entry::default() }))
+            });
+        };
+        append(&mut wal, 1..=5, 1);
+        wal.append_snapshot(&SnapshotRecord { index: 3, term, conf_state: None });
+        append(&mut wal, 4..=6, 2);
+        wal.sync().unwrap();
+        let compacted = Position { index: 6, term: 2 };
+        let mut stored = StoredState { compacted, ..StoredState::default() };
+        load_old_entries(&*disk, dir, u64::MAX, &mut stored).unwrap();
+        assert_eq!(stored.entries[0].index, stored.compacted.index + 1);
+        stored.entries[0].index
+    }
+
+    #[test]
+    fn loads_no_entry_that_a_leaders_snapshot_has_replaced() {
+        assert_eq!([first_after_snapshot(1), first_after_snapshot(2)], [1, 5]);
+    }
 
     #[test]
     fn a_run_has_no_gap_and_no_replaced_entry_and_fits_its_limit() {

@@ -167,7 +167,8 @@ pub(super) fn catch_up_commit(
     term: Option<u64>,
 ) -> Result<(), NodeError> {
     let commit = stored.hard_state.commit;
-    if index <= commit {
+    // A damaged state may name an entry that was never committed.
+    if index <= commit || options.state_may_be_damaged {
         return Ok(());
     }
     let logged = stored.entries.iter().rfind(|entry| entry.index == index).map(|entry| entry.term);

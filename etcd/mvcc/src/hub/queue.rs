@@ -3,9 +3,10 @@
 use crate::key_range::KeyRange;
 use crate::lock::{AtomicUsize, Mutex, MutexGuard, lock};
 use crate::messages::{Event, EventType, ResponseHeader, WatchResponse};
+use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Weak};
 use std::task::Waker;
 
 /// The size of queued events from which the watches of a client fall behind.
@@ -18,6 +19,9 @@ const QUEUE_BYTES_MAX: usize = 4 << 20;
 ///
 /// etcd queues 128 responses of any size for a stream, and has a few more in transit. The client gets them even after a compaction.
 const RESERVED_REVISIONS: usize = 136;
+
+/// From this size on, an event takes from the [`Reserve`] only once, however many queues have it.
+const SHARED_BYTES_MIN: usize = 16 << 10;
 
 /// What an event takes in the queue, without the bytes that it refers to.
 const EVENT_BYTES: usize = size_of::<Item>();
@@ -34,24 +38,69 @@ pub(crate) struct Queue(Mutex<Client>);
 pub(crate) struct Reserve {
     pub(crate) bytes_max: AtomicUsize,
     taken_bytes: AtomicUsize,
+    /// The charge for the last large event. The hub gives an event to all its queues before it takes the next one.
+    last: Mutex<Weak<Charge>>,
+}
+
+/// Counts a large event against the reserve, once for all queues that refer to it.
+#[derive(Debug)]
+struct Charge {
+    reserve: Arc<Reserve>,
+    /// The event's pair. Holding it keeps another pair from getting its address.
+    pair: Bytes,
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.reserve.taken_bytes.fetch_sub(self.pair.len(), Relaxed);
+    }
 }
 
 /// The part of the reserve that one queue has taken.
 #[derive(Debug, Default)]
 struct Share {
     reserve: Arc<Reserve>,
+    /// The large events, oldest first, and their size.
+    charges: VecDeque<Arc<Charge>>,
+    charged_bytes: usize,
+    /// What the queue has taken besides.
     bytes: usize,
 }
 
 impl Share {
+    fn charge(&mut self, pair: &Bytes) {
+        let mut last = lock(&self.reserve.last);
+        let shared = last.upgrade().filter(|it| it.pair.as_ptr_range() == pair.as_ptr_range());
+        let charge = shared.unwrap_or_else(|| {
+            self.reserve.taken_bytes.fetch_add(pair.len(), Relaxed);
+            Arc::new(Charge { reserve: self.reserve.clone(), pair: pair.clone() })
+        });
+        *last = Arc::downgrade(&charge);
+        self.charges.push_back(charge);
+        self.charged_bytes += pair.len();
+    }
+
     /// Grows or shrinks this share of the reserve to match the size of the queue.
     fn fit(&mut self, queue_bytes: usize) {
-        let bytes = queue_bytes.saturating_sub(QUEUE_BYTES_MAX);
+        let excess = queue_bytes.saturating_sub(QUEUE_BYTES_MAX);
+        while self.charged_bytes > excess
+            && let Some(oldest) = self.charges.pop_front()
+        {
+            self.charged_bytes -= oldest.pair.len();
+        }
+        let bytes = excess - self.charged_bytes;
         if bytes != self.bytes {
             // The sum wraps around if the share shrinks.
             self.reserve.taken_bytes.fetch_add(bytes.wrapping_sub(self.bytes), Relaxed);
             self.bytes = bytes;
         }
+    }
+
+    /// Returns the size of this share, or 0 if the reserve is far overdrawn. A single revision can do that.
+    fn covered_bytes(&self) -> usize {
+        let Reserve { bytes_max, taken_bytes, .. } = &*self.reserve;
+        let is_overdrawn = taken_bytes.load(Relaxed) > bytes_max.load(Relaxed) / 8 * 9;
+        if is_overdrawn { 0 } else { self.bytes + self.charged_bytes }
     }
 
     fn may_grow(&self) -> bool {
@@ -83,6 +132,8 @@ pub(crate) struct Client {
     /// The size of all items.
     bytes: usize,
     share: Share,
+    /// The size of the items when they were last found to be few revisions.
+    counted_bytes: usize,
     /// The last revision with an event for this client, and whether the queue was full then.
     revision: i64,
     was_full: bool,
@@ -151,7 +202,8 @@ pub(crate) enum Popped {
 
 impl Queue {
     pub(crate) fn new(reserve: Arc<Reserve>) -> Self {
-        Self(Mutex::new(Client { share: Share { reserve, bytes: 0 }, ..Client::default() }))
+        let share = Share { reserve, charges: VecDeque::new(), charged_bytes: 0, bytes: 0 };
+        Self(Mutex::new(Client { share, ..Client::default() }))
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Client> {
@@ -180,6 +232,9 @@ impl Queue {
             return false;
         }
         if !state.leaves_out.contains(event) {
+            if event.kv.len() >= SHARED_BYTES_MIN && client.is_full() {
+                client.share.charge(&event.kv);
+            }
             client.push(Item::Change(Change { watch, revision, event: event.clone() }));
             wakers.extend(client.waker.take());
         }
@@ -202,14 +257,20 @@ impl Client {
         self.bytes > QUEUE_BYTES_MAX
     }
 
-    fn may_use_reserve(&self) -> bool {
+    fn may_use_reserve(&mut self) -> bool {
+        // A watch that leaves out most events would otherwise cost each write a walk through the same items.
+        if self.counted_bytes == self.bytes {
+            return self.share.may_grow();
+        }
         let mut last = 0;
         let begins_revision = |item: &&Item| match item {
             Item::Change(change) => std::mem::replace(&mut last, change.revision) != last,
             Item::Response(_) => true,
         };
-        self.share.may_grow()
-            && self.items.iter().filter(begins_revision).nth(RESERVED_REVISIONS - 1).is_none()
+        let may_grow = self.share.may_grow()
+            && self.items.iter().filter(begins_revision).nth(RESERVED_REVISIONS - 1).is_none();
+        self.counted_bytes = if may_grow { self.bytes } else { 0 };
+        may_grow
     }
 
     fn set_bytes(&mut self, bytes: usize) {
@@ -314,9 +375,13 @@ impl Client {
         (!changes.is_empty()).then_some(Popped::Changes(changes))
     }
 
-    /// Returns the size of the queue, or 0 if the client has asked for a response since the last call.
+    /// Returns the size of the queue beyond what the reserve covers, or 0 if the client has asked for a response since the last call.
     pub(crate) fn stalled_bytes(&mut self) -> usize {
-        if std::mem::take(&mut self.has_popped) { 0 } else { self.bytes }
+        if std::mem::take(&mut self.has_popped) {
+            0
+        } else {
+            self.bytes - self.share.covered_bytes()
+        }
     }
 
     /// Drops the events after the last response. Returns the first dropped revision of each watch.

@@ -51,7 +51,7 @@ pub(super) fn with_advice(error: &NodeError, is_alone: Option<bool>, remains: Re
             }
             Some(true) if remains == Remains::UnprovenLog => {
                 "This is the only member: keep the directory, and restore a backup into a new one \
-                (`etcdutl snapshot restore`). Its log has no witness, so it may have lost its end. \
+                (`etcdutl snapshot restore`). No witness covers all of its log, so it may have lost its end. \
                 Without a recent backup, start on a copy of the directory without member/snap/db, \
                 and check the data. See docs/damage.md"
             }

@@ -161,7 +161,7 @@ fn check_files(config: &Config, dir: &mut DataDir) -> Result<Option<Contents>, S
 fn explain(error: &NodeError, config: &Config, dir: &DataDir) -> String {
     match StartError::of_dir(error, dir) {
         StartError::Damaged { text, .. } if config.mends => {
-            format!("{text}. But first start the member, because it may mend itself")
+            format!("first start the member, because it may mend itself. If it cannot: {text}")
         }
         other => other.to_string(),
     }

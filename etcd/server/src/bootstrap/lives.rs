@@ -96,7 +96,7 @@ fn run(config: &mut Config) -> Result<(), StartError> {
     loop {
         let watch = Arc::default();
         let error = match start::run(config, &watch, &mut process, accepts_damage) {
-            Err(error @ StartError::Damaged { .. }) => error,
+            Err(error @ (StartError::Damaged { .. } | StartError::Restart)) => error,
             // If the member cannot even open its files at the first start, the operator gets the error at once.
             Err(error @ StartError::Full { .. }) if process.has_started => error,
             ended => return ended,
@@ -163,6 +163,10 @@ async fn cure(
                     restore a backup. The damage: {text}"
                 ))),
             }
+        }
+        StartError::Restart => {
+            *accepts_damage = false;
+            Ok(())
         }
         StartError::Full { ref cause, .. } => {
             error!(

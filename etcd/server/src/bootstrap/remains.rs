@@ -17,7 +17,7 @@ pub(super) enum Remains {
     Unknown,
     /// A start can rebuild the database from the log.
     WholeLog,
-    /// The log starts at the cluster's first entry, but has no witness file. So entries may be missing at its end.
+    /// The log starts at the cluster's first entry, but no witness covers all of it. So entries may be missing at its end.
     UnprovenLog,
     IntactDatabase,
     /// etcd has written the database last, so it has no checksums.
@@ -36,7 +36,7 @@ impl Remains {
                 return Self::Unknown;
             }
             return match log_since_founding(dir) {
-                Some(log) if log.has_witness => Self::WholeLog,
+                Some(log) if log.is_witnessed => Self::WholeLog,
                 Some(_) => Self::UnprovenLog,
                 None => Self::Unknown,
             };

@@ -31,7 +31,7 @@ const PUBLISH_PAUSE: Duration = Duration::from_millis(100);
 /// How long a member that has stopped its transport may take to end.
 const ENDING_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// How much of its log a damaged member keeps in memory. By default, the log's files have a little more.
+/// How much of its log a damaged member keeps in memory. etcd keeps five files of 64 MB by default (`--max-wals`).
 const DAMAGED_LOG_BYTES: u64 = 256 << 20;
 
 /// Why the member does not start.
@@ -57,6 +57,9 @@ pub(super) enum StartError {
     /// `cause` is the error text without the advice for the operator.
     #[error("{text}")]
     Damaged { text: String, cause: String, copy: Option<mend::Staged> },
+    /// The member has stopped only to open its files again.
+    #[error("it must be restarted")]
+    Restart,
     /// The disk is full.
     #[error("{text}")]
     Full { text: String, cause: String },
@@ -88,8 +91,18 @@ impl StartError {
         }
     }
 
+    fn damaged(copy: Option<mend::Staged>) -> Self {
+        let error = NodeError::State(io::Error::new(ErrorKind::InvalidData, "it is damaged"));
+        let text = with_advice(&error, Some(false), Remains::Unknown);
+        Self::Damaged { text, cause: error.to_string(), copy }
+    }
+
     /// Explains the error with which a running member has ended.
     fn of_member(error: &NodeError, member: &Member) -> Self {
+        // The damage is in the file's index or term. The usual advice would prefer this member's data.
+        if member.is_suspect && matches!(error, NodeError::Conflict { .. }) {
+            return Self::damaged(None);
+        }
         let (file, is_alone) =
             (&member.state().file, Some(member.status().voters == [member.id.0]));
         // After its first error, the store reports only that it has failed.
@@ -152,9 +165,12 @@ pub(super) fn run(
             _ = stop_request => stop(config, &assembly).await,
             copy = mend::await_copy(config, &assembly) => {
                 stop_in_time(&assembly).await?;
-                let error = NodeError::State(io::Error::new(ErrorKind::InvalidData, "it is damaged"));
-                let text = with_advice(&error, Some(false), Remains::Unknown);
-                Err(StartError::Damaged { text, cause: error.to_string(), copy: Some(copy) })
+                Err(StartError::damaged(Some(copy)))
+            }
+            why = mend::await_restart(&assembly) => {
+                info!("this member restarts, because {why}");
+                stop_in_time(&assembly).await?;
+                Err(StartError::Restart)
             }
             ended = node.ended() => {
                 // As in etcd, a removal is no failure. Otherwise systemd would start the member again.
@@ -204,8 +220,17 @@ fn start(
     let member = Member::new(server, config.service.clone(), &config.host);
     let (world, health) = (config.world.clone(), Health::new(watch.clone()));
     let Config { mends: gives_copies, has_strict_renewals, .. } = *config;
-    let member = Member { world, health, gives_copies, has_strict_renewals, ..member };
-    if member.store().is_suspect() {
+    let (is_suspect, is_unverified) = (member.store().is_suspect(), !member.store().is_verified());
+    let member = Member {
+        world,
+        health,
+        gives_copies,
+        has_strict_renewals,
+        is_suspect,
+        is_unverified,
+        ..member
+    };
+    if is_suspect {
         member.health.advance(Condition::after_damage);
     }
     let assembly = Assembly::new(member, &config.clients, config.tls.client_cert_auth);

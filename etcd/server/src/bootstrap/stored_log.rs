@@ -40,7 +40,8 @@ pub(super) struct Log {
     pub(super) loss: Option<WalError>,
     /// Whether the lost records may be those that a running member wrote while it was copied.
     pub(super) is_short_copy: bool,
-    pub(super) has_witness: bool,
+    /// Whether the witness shows that no record is missing at the end.
+    pub(super) is_witnessed: bool,
     /// The changes of members, with their indexes.
     changes: Vec<(u64, ConfChange)>,
 }
@@ -86,7 +87,7 @@ impl Log {
             false => reader.loss(disk, dir)?,
         };
         log.is_short_copy = log.loss.is_some() && reader.is_short_copy(disk, dir)?;
-        log.has_witness = reader.has_witness(disk, dir)?;
+        log.is_witnessed = reader.is_witnessed(disk, dir)?;
         let changes = log.changes.iter().map(|(index, _)| *index);
         let mut changes = changes.filter(|index| *index > applied && *index <= commit);
         log.unapplied.last_change = changes.next_back().unwrap_or(0);

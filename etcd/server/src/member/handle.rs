@@ -44,6 +44,10 @@ pub(crate) struct Member {
     pub(crate) gives_copies: bool,
     /// Whether each renewal asks a quorum.
     pub(crate) has_strict_renewals: bool,
+    /// Whether the member has started with a damaged database, only to vote.
+    pub(crate) is_suspect: bool,
+    /// Whether the database had no valid checksums at the start.
+    pub(crate) is_unverified: bool,
     /// The token with which this member asks for a copy.
     pub(crate) copy_token: watch::Sender<Option<String>>,
     pub(crate) times: Times,
@@ -68,6 +72,8 @@ impl Member {
             counters: Counters::new(),
             gives_copies: false,
             has_strict_renewals: false,
+            is_suspect: false,
+            is_unverified: false,
             copy_token: watch::Sender::new(None),
             times: Times::new(),
             is_checkpointing: watch::Sender::new(false),
@@ -189,6 +195,11 @@ impl Member {
 
     pub(crate) fn check_not_learner(&self) -> Result<(), Error> {
         if self.server.node.with_status(Status::is_learner) { Err(Error::Learner) } else { Ok(()) }
+    }
+
+    /// Fails if this member has started with a damaged file. Its users, leases and members may then be wrong too.
+    pub(crate) const fn check_trusted(&self) -> Result<(), Error> {
+        if self.is_suspect { Err(Error::Damaged) } else { Ok(()) }
     }
 
     /// Fails if this member must not serve its data.

@@ -38,17 +38,18 @@ pub(crate) fn extension(config: &NodeConfig) -> Duration {
 /// Renews leases. Returns the time to live of each.
 ///
 /// An unknown lease gets 0. An expired one gets [`ASK_AGAIN`], because it lives on if another member
-/// leads before it is revoked. So does a lease whose grant or revocation is still undecided.
+/// leads before it is revoked. So does a lease whose grant is not applied yet.
 ///
 /// A leader that was paused or cut off does not know that it was replaced. So it asks a quorum unless it has
 /// heard one within an election timeout. The next leader [extends](extension) each lease by at least as much.
 /// So no lease ends before the time that this answer names.
 pub(crate) async fn renew(member: &Member, ids: &[i64]) -> Result<Vec<i64>, Error> {
+    member.check_trusted()?;
     let node = &member.server.node;
     let (term, tick) = (node.with_status(led).ok_or(Error::NotLeader)?, node.config().tick);
-    let mut ttls = renew_in_memory(member, term, ids)?;
-    if ttls.iter().all(|ttl| *ttl == ASK_AGAIN) {
-        // The missing entry is usually applied within a moment. Waiting delays no other lease of this call.
+    let (mut ttls, has_doubt) = answers(member, term, ids, true)?;
+    if has_doubt || ttls.iter().all(|ttl| *ttl == ASK_AGAIN) {
+        // The missing entry is usually applied within a moment.
         let _ = timeout(tick, node.read_locally()).await;
         ttls = renew_in_memory(member, term, ids)?;
     }
@@ -56,27 +57,55 @@ pub(crate) async fn renew(member: &Member, ids: &[i64]) -> Result<Vec<i64>, Erro
     let is_strict = member.has_strict_renewals || ttls.contains(&0);
     let is_fresh = |sent: Instant| sent.elapsed() < node.config().election_timeout();
     if is_strict || !node.confirmed_at(term).is_some_and(is_fresh) {
-        let (mut quorum, mut has_quorum) = (pin!(ask_quorum(member, term)), false);
-        while !has_quorum {
-            has_quorum = timeout(tick, &mut quorum).await.ok().transpose()?.is_some();
-            // Renew at each tick and at the end. The leases must not expire meanwhile, and the client counts their time from the answer.
-            ttls = renew_in_memory(member, term, ids)?;
-        }
+        ttls = renew_during(member, term, ids, ask_quorum(member, term)).await?;
     }
-    member.store().counts().renewed.add(ttls.iter().filter(|ttl| **ttl > 0).count() as u64);
     let is_long = |ttl: &i64| ttl.unsigned_abs() > CHECKPOINT_PERIOD.as_secs();
     if (*member.is_checkpointing.borrow() && ttls.iter().any(is_long))
         || !member.store().checkpointed_leases(ids).is_empty()
     {
         // The future of a proposal is large, and few renewals need it.
-        Box::pin(undo_checkpoints(member, term, ids)).await?;
+        ttls =
+            Box::pin(renew_during(member, term, ids, undo_checkpoints(member, term, ids))).await?;
     }
+    member.store().counts().renewed.add(ttls.iter().filter(|ttl| **ttl > 0).count() as u64);
     Ok(ttls)
+}
+
+/// Renews leases at each tick of a wait, and at its end.
+///
+/// The leases must not expire meanwhile, and the client counts their time from the answer.
+async fn renew_during(
+    member: &Member,
+    term: u64,
+    ids: &[i64],
+    wait: impl Future<Output = Result<(), Error>>,
+) -> Result<Vec<i64>, Error> {
+    let (mut wait, tick) = (pin!(wait), member.server.node.config().tick);
+    loop {
+        let has_ended = timeout(tick, &mut wait).await.ok().transpose()?.is_some();
+        let ttls = renew_in_memory(member, term, ids)?;
+        if has_ended {
+            return Ok(ttls);
+        }
+    }
 }
 
 /// Resets the time to live of leases. Returns the answers that [`renew`] may send after a quorum has confirmed the leader.
 pub(crate) fn renew_in_memory(member: &Member, term: u64, ids: &[i64]) -> Result<Vec<i64>, Error> {
-    let node = &member.server.node;
+    answers(member, term, ids, member.has_strict_renewals).map(|it| it.0)
+}
+
+/// Renews leases. Also returns whether one of them has a logged revocation that may still be refused.
+///
+/// Such a lease gets [`ASK_AGAIN`] if the caller `waits`. Otherwise it is renewed, as in etcd. A long wait would hold up
+/// the answers for all later leases of its stream.
+fn answers(
+    member: &Member,
+    term: u64,
+    ids: &[i64],
+    waits: bool,
+) -> Result<(Vec<i64>, bool), Error> {
+    let (node, mut has_doubt) = (&member.server.node, false);
     let is_certain =
         |index| index <= node.with_status(|it| it.commit) && !member.state().may_refuse();
     let renew = |&id: &i64| {
@@ -84,6 +113,10 @@ pub(crate) fn renew_in_memory(member: &Member, term: u64, ids: &[i64]) -> Result
         match (member.store().renew_lease_in(term, id, || node.machine().now()), fate) {
             (Err(StoreError::NotPrimary), _) => Err(Error::NotLeader),
             (_, Fate::Revoked(index)) if is_certain(index) => Ok(0),
+            (Ok(ttl), Fate::Revoked(_) | Fate::Open) => {
+                has_doubt = true;
+                Ok(if waits { ASK_AGAIN } else { ttl })
+            }
             (_, Fate::Revoked(_) | Fate::Open)
             | (Err(StoreError::LeaseExpired), _)
             | (Err(StoreError::LeaseNotFound), Fate::Granted) => Ok(ASK_AGAIN),
@@ -91,7 +124,8 @@ pub(crate) fn renew_in_memory(member: &Member, term: u64, ids: &[i64]) -> Result
             (renewed, _) => Ok(renewed?),
         }
     };
-    ids.iter().map(renew).collect()
+    let ttls = ids.iter().map(renew).collect::<Result<_, _>>()?;
+    Ok((ttls, has_doubt))
 }
 
 /// Keeps the next leader from giving renewed leases only the time that they had before.

@@ -150,8 +150,8 @@ async fn answer_running_hash(member: &Member, revision: &str) -> HttpResponse {
         return HttpResponse::error(400, "invalid revision");
     };
     // Two members with the same damage would outvote a healthy one.
-    if member.store().is_suspect() {
-        return HttpResponse::error(503, &Error::Damaged.to_string());
+    if let Err(error) = member.check_trusted() {
+        return HttpResponse::error(503, &error.to_string());
     }
     if revision > member.store().revision()
         && let Err(error) = member.read().await
@@ -178,6 +178,7 @@ async fn answer_promotion(member: &Arc<Member>, id: &str, token: Option<&[u8]>) 
         return HttpResponse::error(404, &format!("member {id} not found in cluster"));
     };
     let promoted = async {
+        member.check_trusted()?;
         let caller = Connection::new(member, None).caller(token);
         caller.admit(member, Permission::Root).await?;
         leader_client(member).promote(MemberId(id), &caller).await?;

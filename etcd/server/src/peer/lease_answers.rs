@@ -51,6 +51,7 @@ pub(super) async fn time_to_live(member: &Member, body: &Bytes) -> HttpResponse 
         return malformed();
     };
     let found = async {
+        member.check_trusted()?;
         match leases::time_to_live(member, request).await {
             // A follower knows which leases exist, once it has all entries.
             Err(Error::NotLeader) => {

@@ -2,7 +2,7 @@
 //!
 //! A healthy cluster sends these requests only before a member stops, and while many leases expire.
 
-use super::others::Others;
+use super::others::{Others, Peers};
 use super::protocol::{DOWNGRADE, VITALS};
 use crate::member::Member;
 use bytes::Bytes;
@@ -30,6 +30,9 @@ pub(crate) struct Vitals {
     /// Whether the disk has stalled recently. A faulty disk looks healthy between two operations.
     #[prost(bool, tag = "4")]
     pub(crate) has_stalled: bool,
+    /// Whether the member's database had no checksums at its start. Its history may then be wrong unnoticed.
+    #[prost(bool, tag = "5")]
+    pub(crate) is_unverified: bool,
 }
 
 /// What another member has said about its health.
@@ -49,6 +52,7 @@ impl Vitals {
             sync_us: disk.syncs().and_then(|it| it.high_estimate().as_micros().try_into().ok()),
             gives_copies: member.gives_copies,
             has_stalled: disk.has_stalled_lately(),
+            is_unverified: member.is_unverified,
         }
     }
 }
@@ -64,6 +68,18 @@ impl Report {
 
     pub(crate) fn may_be_well(self) -> bool {
         self == Self::Lacking || self.well().is_some()
+    }
+}
+
+impl Peers<'_> {
+    /// Returns the members whose vitals fulfil `holds`.
+    pub(crate) async fn with_vitals(&self, holds: impl Fn(Vitals) -> bool) -> Vec<MemberId> {
+        let read = |response: Response<Bytes>| {
+            (response.status() == StatusCode::OK)
+                .then(|| Vitals::decode(response.into_body()).ok())?
+        };
+        let answers = self.ask(Request::get(VITALS).body(Bytes::new()), ANSWER_TIME_MIN).await;
+        answers.into_iter().filter_map(|(id, it)| holds(read(it?)?).then_some(id)).collect()
     }
 }
 

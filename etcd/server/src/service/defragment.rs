@@ -77,6 +77,15 @@ async fn defragment(member: &Member) -> Result<(), Error> {
     Ok(())
 }
 
+/// Waits until no defragmentation runs or waits. Otherwise backups that overlap could keep it waiting for ever.
+///
+/// This takes no place in the queue of `lock`, because a call is not polled while its client does not read.
+pub(super) async fn await_end(lock: &Mutex<()>) {
+    while lock.try_lock().is_err() {
+        sleep(POLL).await;
+    }
+}
+
 /// Waits until no backup and no snapshot for a follower holds pages, as etcd does.
 async fn wait_for_copies(store: &Store) {
     if let Some(first) = store.borrowers().first() {

@@ -86,6 +86,10 @@ macro_rules! methods {
             served_by: ServedBy::$served_by,
             priority: Priority::$priority,
             run: |services, caller, input| Box::pin(async move {
+                // These methods tell of the damage.
+                if const { !matches!($name.as_bytes(), b"Status") && !matches!($service.as_bytes(), b"grpc.health.v1.Health") } {
+                    services.member.check_trusted()?;
+                }
                 caller.admit(&services.member, Permission::$permission).await?;
                 let function = |request| services.$field.$function(&caller, request);
                 methods!(@$kind function, input, $request, $response)

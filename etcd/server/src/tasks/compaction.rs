@@ -25,6 +25,8 @@ pub(super) async fn run(member: &Member) {
     let keep = async {
         match member.config.upkeep.retention() {
             Retention::All => {}
+            // The revision of a damaged file may be wrong.
+            _ if member.is_suspect => {}
             Retention::Time(time) => {
                 keep_time(time, current, |revision| compact(member, "periodic", revision)).await;
             }

@@ -38,6 +38,16 @@ const LEADERLESS_ELECTIONS: u32 = 3;
 
 /// Runs all tasks of a member. It never returns.
 pub(crate) async fn run(member: &Member, others: &Others) {
+    if member.is_suspect {
+        // The other tasks would write to the log what they have concluded from damaged data.
+        tokio::join!(
+            damage::run(member, others),
+            sickness::run(member, others),
+            compaction::run(member),
+            absent::run(member)
+        );
+        return;
+    }
     tokio::join!(
         versions::run(member, others),
         expiry::run(member, others),

@@ -67,14 +67,17 @@ impl WalReader {
         Ok(rest.loss.map(|(error, _)| error))
     }
 
-    /// Returns whether a witness file belongs to this log. Without that file, lost records at the end look like a torn write.
+    /// Returns whether the witness reaches the end of this log. If it is missing, or if etcd has continued the log, lost
+    /// records at the end look like a torn write.
     ///
     /// # Errors
     ///
     /// [`WalError::Disk`].
     #[doc(hidden)]
-    pub fn has_witness(&self, disk: &dyn Disk, dir: &Path) -> Result<bool, WalError> {
-        Ok(witness::read(disk, dir, &self.seen().metadata)?.is_some())
+    pub fn is_witnessed(&self, disk: &dyn Disk, dir: &Path) -> Result<bool, WalError> {
+        let (last, offset) = self.position();
+        let end = Place { sequence: last.name.sequence, offset };
+        Ok(witness::read(disk, dir, &self.seen().metadata)?.is_some_and(|noted| noted >= end))
     }
 
     /// Returns whether the log is a copy, and only its witness shows a loss.

@@ -2,6 +2,9 @@
 //!
 //! More than half of the voters must have the keys of the copy, and the sender must not be the only one. The damaged
 //! member counts too if it runs: when its own keys are those of the copy, the damage is elsewhere in its file.
+//!
+//! These hashes do not cover the history, so a sender whose file has checksums is preferred. Damage that was in two files
+//! from their start must not confirm itself, so a member that has opened a damaged file counts only for such a sender.
 
 use super::{MendError, PAUSE, SPARE_BYTES, Staged};
 use crate::bootstrap::data_dir::snap_dir;
@@ -70,6 +73,8 @@ impl Fetcher<'_> {
         // The next attempt should not depend on the same member.
         let mut sources: Vec<_> = peers.urls.iter().collect();
         fastrand::shuffle(&mut sources);
+        let unverified = peers.with_vitals(|it| it.is_unverified).await;
+        sources.sort_by_key(|(id, _)| unverified.contains(id));
         let mut refusals = Vec::new();
         for (&id, urls) in sources {
             match self.request.begin(self.client, urls).await {
@@ -82,7 +87,10 @@ impl Fetcher<'_> {
                         self.receive(&copy, urls)
                     );
                     received?;
-                    hashes.running.extend(own);
+                    let is_suspect = self.member.is_some_and(|it| it.is_suspect);
+                    hashes
+                        .running
+                        .extend(own.filter(|_| !(is_suspect && unverified.contains(&id))));
                     return self.check(&copy, &hashes).map(|()| copy);
                 }
                 Err(error) => refusals.push(format!("{id}: {error}")),
@@ -185,7 +193,10 @@ impl Fetcher<'_> {
         }
         let voters = || members.iter().filter(|member| !member.is_learner);
         let votes = voters().filter(|voter| agrees.get(&voter.id) == Some(&true)).count();
-        need(votes > voters().count() / 2, "no majority has confirmed its hash")?;
+        need(
+            votes > voters().count() / 2,
+            "no majority has confirmed its hash. If all voters run, see Mending in docs/damage.md",
+        )?;
         // The only voter is a majority by itself.
         need(
             agrees.values().filter(|it| **it).count() > 1,

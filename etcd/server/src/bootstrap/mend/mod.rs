@@ -23,6 +23,7 @@ use super::stored_log::Log;
 use crate::config::Config;
 use crate::member::Member;
 use crate::member::health::Sickness;
+use crate::member::leadership::leads;
 use crate::peer::{CopyRequest, Peers, Report};
 use fetch::Fetcher;
 use raftwire::MemberId;
@@ -47,6 +48,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(600);
 const FILE_PERIOD: Duration = Duration::from_secs(10);
 /// How long the member waits for a healthy majority after a transfer. The log grows meanwhile.
 const COPY_AGE_MAX: Duration = Duration::from_secs(30);
+/// How long a damaged leader waits for a healthy member to catch up from the entries that the leader has at hand.
+const CATCH_UP_TIME: Duration = Duration::from_secs(5);
 /// The disk space that must stay free during a transfer, so that the log can create its next segment.
 const SPARE_BYTES: u64 = 2 * SEGMENT_BYTES;
 
@@ -61,7 +64,9 @@ pub(super) enum MendError {
     Forced,
     #[error("the disk lacks room for a second database")]
     NoRoom,
-    #[error("the healthy members are no majority")]
+    #[error(
+        "the healthy members are no majority. Start each voter that is down, and keep this one running"
+    )]
     NoMajority,
     #[error("the healthy members are no majority. Start member {0}")]
     Absent(MemberId),
@@ -114,6 +119,29 @@ pub(super) async fn await_copy(config: &Config, assembly: &Assembly) -> Staged {
         keeps_log.store(false, Ordering::SeqCst);
         if std::mem::replace(&mut logged, error.to_string()) != logged {
             warn!("this member cannot mend itself: {error}");
+        }
+    }
+}
+
+/// Waits until a restart would help the damaged member or its cluster. Returns why.
+pub(super) async fn await_restart(assembly: &Assembly) -> &'static str {
+    let Assembly { member, others, .. } = assembly;
+    member.health.damaged().await;
+    loop {
+        sleep(PAUSE).await;
+        if member.is_suspect {
+            if !member.store().is_suspect() {
+                return "a leader's snapshot has replaced its damaged database";
+            }
+        } else if leads(member) {
+            let (reports, _) = others.reports_of_voters().await;
+            let healthy =
+                Vec::from_iter(reports.iter().filter(|it| it.1.may_be_well()).map(|it| it.0));
+            let (applied, ()) =
+                tokio::join!(others.await_applied(&healthy, CATCH_UP_TIME), sleep(CATCH_UP_TIME));
+            if !healthy.is_empty() && applied.is_empty() && leads(member) {
+                return "only a start loads the old entries that the healthy members lack";
+            }
         }
     }
 }
@@ -180,7 +208,7 @@ async fn check_majority(
     let (reports, mut quorum) = assembly.others.reports_of_voters().await;
     // Of two voters, the other one is never a quorum. A member that was damaged at its start extends that outage by one
     // restart. Otherwise it could never serve again.
-    if reports.len() == 1 && assembly.member.store().is_suspect() {
+    if reports.len() == 1 && assembly.member.is_suspect {
         quorum = 1;
     }
     let well = reports.iter().filter(|(_, report)| report.may_be_well()).count();
@@ -196,6 +224,11 @@ async fn check_majority(
 /// Fails unless the others are a quorum, and a healthy one gives copies.
 async fn check_peers(assembly: &Assembly) -> Result<(), MendError> {
     let reports = check_majority(assembly, |_| true).await?;
+    if !reports.iter().any(|(_, report)| report.may_be_well()) {
+        return Err(MendError::NoCopy(
+            "all are sick. See 'Going on after a loss' in docs/operating.md".into(),
+        ));
+    }
     if !reports.iter().any(|(_, report)| report.well().is_some_and(|it| it.gives_copies)) {
         return Err(MendError::NoCopy(
             "they run etcd or an older release, or have RAFTWIRE_MEND=false".into(),
@@ -265,8 +298,11 @@ async fn fetch_while_stopped(
     let (owner, commit) = (log.owner, log.commit);
     let fetcher = Fetcher { config, owner, commit, client, request, member: None };
     if can_vote {
-        // If the others lack a quorum, the member shall vote, even if it must not mend itself.
-        fetcher.find_peers(&known).await?;
+        // Even a member that must not mend itself shall vote, unless a healthy quorum runs without it.
+        let peers = fetcher.find_peers(&known).await?;
+        if allowed.is_err() && !peers.with_vitals(|it| !it.is_well).await.is_empty() {
+            return Err(MendError::NoMajority);
+        }
         allowed?;
         return fetcher.fetch(&known).await;
     }

@@ -18,6 +18,7 @@ mod response;
 
 use super::body::{Chunks, discard};
 use super::pressure::Pressure;
+use crate::error::Error;
 use crate::service::Dispatcher;
 use crate::service::v2::{Credentials, LastPassword};
 use call::Call;
@@ -57,6 +58,9 @@ pub(super) async fn answer(
 ) -> Response<Body> {
     let mut response = match port {
         None => response::not_found(""),
+        Some(port) if port.dispatcher.member.is_suspect => {
+            response::text(503, Error::Damaged.to_string())
+        }
         Some(port) if !port.dispatcher.member.allows_v2() => {
             response::not_found("The v2 API needs a cluster of version 3.4 or 3.5.\n")
         }

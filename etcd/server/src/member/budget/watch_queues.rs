@@ -112,6 +112,31 @@ mod tests {
     use raftwire_mvcc::messages::{PutRequest, WatchCreateRequest};
 
     #[test]
+    fn paused_watchers_of_one_key_share_the_reserve_and_outlast_a_compaction() {
+        let file = Box::new(tempfile::tempfile().unwrap());
+        let database = Database::with_file(file, &Default::default()).unwrap();
+        let (store, queues) =
+            (Store::open(database, Default::default()).unwrap(), WatchQueues::new(48 << 20));
+        store.set_watch_reserve(queues.bytes_max);
+        let streams = [(); 10].map(|()| Arc::new(store.watch_stream()));
+        for stream in &streams {
+            queues.add(stream, Remote(None));
+            stream.create(&WatchCreateRequest { key: "a".into(), ..Default::default() });
+            assert!(stream.next().unwrap().unwrap().created);
+        }
+        for _ in 0..100 {
+            let value = vec![0; 500_000].into();
+            store.put(&PutRequest { key: "a".into(), value, ..Default::default() }).unwrap();
+        }
+        (0..2).for_each(|_| queues.check());
+        store.compact(store.revision()).unwrap();
+        for stream in streams {
+            let responses = std::iter::from_fn(|| stream.next().unwrap());
+            assert_eq!(responses.map(|it| it.events.len()).sum::<usize>(), 100);
+        }
+    }
+
+    #[test]
     fn stalled_streams_share_a_limit_and_lose_no_event() {
         let file = Box::new(tempfile::tempfile().unwrap());
         let database = Database::with_file(file, &Default::default()).unwrap();

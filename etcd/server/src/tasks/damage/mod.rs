@@ -63,8 +63,8 @@ fn advice(member: &Member) -> String {
             .to_owned();
     }
     format!(
-        "Unless it mends itself, replace it: stop it, run `etcdctl member remove {}` at another member, \
-        and go on with 'Replacing a member' in docs/operating.md",
+        "Keep it running while the others need its vote. If they have a quorum without it, and it does not mend \
+        itself, replace it: stop it, run `etcdctl member remove {}` at another member, and go on with 'Replacing a member' in docs/operating.md",
         member.id
     )
 }

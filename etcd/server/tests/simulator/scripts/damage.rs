@@ -54,6 +54,14 @@ pub(super) fn flip_text(host: &Host, right: &str, wrong: &str) {
     disk.open(path).unwrap().write_durably_at(&wrong, 0).unwrap();
 }
 
+/// Does to the checksums what a commit of bbolt does: it zeroes the rest of both meta pages.
+pub(super) fn erase_checksums(host: &Host) {
+    let mut file = host.drive.disk().open(Path::new(DATABASE)).unwrap();
+    for page in [0, 4096] {
+        file.write_durably_at(&[0; 16], page + 80).unwrap();
+    }
+}
+
 /// Creates `db.damaged`. A member does not replace its database while that file exists.
 pub(super) fn forbid_mending(host: &Host) {
     let (disk, path) = (host.drive.disk(), Path::new(DATABASE).with_extension("damaged"));

@@ -1,7 +1,9 @@
 //! A member replaces its damaged database with a copy from a healthy member, but only where that is safe.
 
 use super::calls::{exists, put, status};
-use super::damage::{RIGHT, WRONG, flip, flip_text, forbid_mending, restart_with_wrong_value, run};
+use super::damage::{
+    RIGHT, WRONG, erase_checksums, flip, flip_text, forbid_mending, restart_with_wrong_value, run,
+};
 use super::failover::under_load;
 use super::{await_words, roles, run_seeds};
 use crate::cluster::events::{HARMED, await_incident};
@@ -12,7 +14,7 @@ use crate::scenario::ending::stop_and_compare;
 use crate::scenario::operator::{await_health, await_service};
 use crate::scenario::outages::{crash_at, hang, swap};
 use crate::timeline::times_told;
-use raftwire_etcd::messages::MemberIdRequest;
+use raftwire_etcd::messages::{LeaseGrantRequest, MemberIdRequest};
 use raftwire_etcd::world::Incident;
 use raftwire_testkit::Disk;
 use std::path::{Path, PathBuf};
@@ -220,6 +222,7 @@ fn a_removed_member_gets_no_further_part_of_a_copy() {
             host.kill();
             begin_slow_transfer(host).await;
             hang(host, Area::State, ms(1000));
+            host.is_leaving.set(true);
             let client = &mut Client::at(cluster, leader.number);
             client.command("Cluster/MemberRemove", &MemberIdRequest { id }).await.unwrap();
             await_words(host.number, "cannot mend itself").await;
@@ -322,7 +325,7 @@ fn of_two_members_the_damaged_one_takes_only_a_copy_with_its_own_keys() {
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn two_damaged_members_catch_up_the_third_which_is_behind_their_snapshots() {
-    run_seeds(6, |case| {
+    run_seeds(12, |case| {
         run(3, SNAPSHOTS, async |cluster| {
             let (leader, followers) = roles(cluster);
             let (damaged, healthy) = ([leader, followers[0]], followers[1]);
@@ -335,7 +338,15 @@ fn two_damaged_members_catch_up_the_third_which_is_behind_their_snapshots() {
                 let client = &mut Client::at(cluster, leader.number);
                 put(client, &format!("key{number}"), 0).await.unwrap();
             }
-            let _no_restart = restart_damaged(&damaged).await;
+            let _no_restart = if case.seed % 4 < 2 {
+                restart_damaged(&damaged).await
+            } else {
+                damaged.into_iter().for_each(flip);
+                for host in damaged {
+                    await_incident(host.number, Incident::Damaged).await;
+                }
+                Vec::new()
+            };
             sleep(ms(4000 * (case.seed % 3))).await;
             drop(behind);
             await_service(cluster, healthy).await;
@@ -346,10 +357,12 @@ fn two_damaged_members_catch_up_the_third_which_is_behind_their_snapshots() {
                 }
                 return;
             }
-            // The two agree on a wrong value. They must not outvote the third, which alone vouches for its copy.
+            // The files of the two agree on a wrong value. They must not outvote the third.
             sleep(ms(15_000)).await;
             await_service(cluster, healthy).await;
-            assert!(damaged.into_iter().all(has_kept_its_file) && !file_has(healthy, "", WRONG));
+            assert!(!file_has(healthy, "", WRONG));
+            // After a start with those files, only the third vouches for its copy.
+            assert!(case.seed % 4 >= 2 || damaged.into_iter().all(has_kept_its_file));
         });
     });
 }
@@ -364,6 +377,76 @@ fn a_damaged_member_that_must_not_mend_itself_lets_another_one_mend() {
             forbid_mending(followers[0]);
             drop(restart_damaged(&followers).await);
             Box::pin(await_mended(cluster, followers[1])).await;
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn members_that_vote_with_a_damaged_file_answer_no_call_and_revoke_no_lease() {
+    run_seeds(2, |_| {
+        run(3, "", async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let (damaged, healthy) = ([leader, followers[0]], followers[1]);
+            let client = &mut Client::at(cluster, leader.number);
+            client.command("Lease/LeaseGrant", &LeaseGrantRequest { id: 7, ttl: 5 }).await.unwrap();
+            put(client, "lock", 7).await.unwrap();
+            let absent = healthy.take_down();
+            let _no_restart = restart_damaged(&damaged).await;
+            sleep(ms(15_000)).await;
+            for host in damaged {
+                let (client, id) = (&mut Client::at(cluster, host.number), 1);
+                let removed = client.command("Cluster/MemberRemove", &MemberIdRequest { id }).await;
+                assert!(removed.unwrap_err().message().contains("damaged"));
+                assert!(status(cluster, host).await.errors.concat().contains("damaged"));
+            }
+            drop(absent);
+            await_service(cluster, healthy).await;
+            assert!(exists(&mut Client::at(cluster, healthy.number), "lock").await);
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_leaders_snapshot_ends_the_damage_of_a_voter() {
+    run_seeds(2, |_| {
+        run(3, SNAPSHOTS, async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let (host, behind) = (followers[0], followers[0].take_down());
+            flip(host);
+            for number in 0..150 {
+                let client = &mut Client::at(cluster, leader.number);
+                put(client, &format!("key{number}"), 0).await.unwrap();
+            }
+            let _absent = followers[1].take_down();
+            drop(behind);
+            await_service(cluster, host).await;
+            assert!(!file_has(host, "", WRONG) && !file_has(host, ".damaged", RIGHT));
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_damaged_member_takes_the_copy_that_has_checksums() {
+    run_seeds(6, |case| {
+        run(3, "", async |cluster| {
+            let (host, others) = roles(cluster);
+            let is_superseded = case.seed % 2 == 0;
+            if is_superseded {
+                supersede(cluster).await;
+            }
+            let late = others[1].take_down();
+            others[0].kill();
+            flip(others[0]);
+            erase_checksums(others[0]);
+            let _no_restart = restart_damaged(&[host]).await;
+            sleep(ms(4000)).await;
+            drop(late);
+            sleep(ms(20_000)).await;
+            assert!(!file_has(others[1], "", WRONG) && !file_has(others[1], ".damaged", RIGHT));
+            assert!(!is_superseded || !file_has(host, "", WRONG));
         });
     });
 }

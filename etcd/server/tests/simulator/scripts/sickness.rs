@@ -48,7 +48,11 @@ fn plan_for_floods() -> Plan {
 
 /// Returns whether a probe succeeds within half a second.
 async fn passes(host: &Host, probe: &str) -> bool {
-    let answer = timeout(ms(500), http::exchange(host.number, "GET", probe)).await;
+    passes_within(host, probe, ms(500)).await
+}
+
+async fn passes_within(host: &Host, probe: &str, limit: Duration) -> bool {
+    let answer = timeout(limit, http::exchange(host.number, "GET", probe)).await;
     answer.is_ok_and(|it| it.unwrap().contains(" 200 OK"))
 }
 
@@ -76,7 +80,9 @@ fn a_slow_leader_hands_over_to_a_fast_member_and_no_call_fails() {
                 sleep(GOAL - ms(200)).await;
                 let after = under_load(cluster, &fast, sleep(ms(1000))).await;
                 assert!(after.slowest_request < ms(20), "{after:?}");
-                assert!(has_cause(leader, "slow_log").await && passes(leader, "/readyz").await);
+                assert!(has_cause(leader, "slow_log").await);
+                // The probe's read waits for one sync before it leaves, and for up to two until its entries are stored.
+                assert!(passes_within(leader, "/readyz", ms(1000)).await);
                 delay_syncs(&slow, Duration::ZERO);
                 until(GOAL, "to be well", async || has_cause(leader, "none").await).await;
             });
