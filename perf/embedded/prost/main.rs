@@ -8,18 +8,23 @@ mod grpc;
 mod ledger;
 #[path = "../src/node.rs"]
 mod node;
+#[path = "../src/pauses.rs"]
+mod pauses;
 #[path = "../src/plain.rs"]
 #[allow(dead_code, reason = "a part is only for openraft")]
 mod plain;
 #[path = "../src/production.rs"]
 mod production;
 mod raft_codec;
-#[path = "../src/raft_rs.rs"]
+#[path = "../src/raft_rs/mod.rs"]
 mod raft_rs;
 #[path = "../src/requests.rs"]
 mod requests;
 #[path = "../src/socket.rs"]
 mod socket;
+#[path = "../src/unary.rs"]
+#[allow(dead_code, reason = "a part is only for openraft")]
+mod unary;
 
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -38,6 +43,8 @@ fn main() -> Outcome<()> {
 fn built() -> Built {
     let networks = [
         (Network::Tonic, "tonic 0.14", grpc::ABOUT),
+        (Network::UnaryTonic, "tonic 0.14", unary::ABOUT_TONIC),
+        (Network::Json, "hyper 1", unary::ABOUT_JSON),
         (Network::PlainSocket, "tokio 1", plain::ABOUT),
         (Network::BareSocket, "tokio 1", bare::ABOUT),
     ];

@@ -1,18 +1,18 @@
-//! A gRPC method with a stream in each direction, on tonic, for any type of message.
+//! Two gRPC methods on tonic: one with a stream in each direction for any type of message, and a unary one for bytes.
 
 use std::convert::Infallible;
 use std::marker::PhantomData;
 use std::net::TcpListener;
 use std::task::{Context, Poll};
 
-use bytes::{Buf, Bytes};
+use bytes::{Buf, BufMut, Bytes};
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt};
 use raftwire_embedded::tuned::{BATCH_BYTES, MESSAGE_BYTES_MAX, tuned_server};
 use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder, Streaming};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::codegen::{BoxFuture, Service, http};
-use tonic::server::StreamingService;
+use tonic::server::{StreamingService, UnaryService};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, body};
 
@@ -23,6 +23,8 @@ pub(super) const ABOUT: &str = "Streams of gRPC, with the settings of the part s
     wait are written together, and received payloads are not copied again. openraft's appends are \
     one stream in each direction. raft-rs's messages are one stream to each node.";
 
+const PATH: &str = "/raftwire.bench.Raft/Call";
+
 /// A message in protobuf.
 pub(super) trait Coded: Sized + Send + Sync + 'static {
     fn put(&self, out: &mut EncodeBuf<'_>) -> Outcome<()>;
@@ -30,9 +32,12 @@ pub(super) trait Coded: Sized + Send + Sync + 'static {
     fn get(bytes: Bytes) -> Outcome<Self>;
 }
 
-struct Messages<T>(PhantomData<T>);
+/// The size of tonic's buffers by default. A unary call allocates them anew, so it does not take those of the streams.
+const UNARY_BUFFER_BYTES: usize = 8 << 10;
 
-impl<T: Coded> Codec for Messages<T> {
+struct Messages<T, const BUFFER_BYTES: usize = BATCH_BYTES>(PhantomData<T>);
+
+impl<T: Coded, const BUFFER_BYTES: usize> Codec for Messages<T, BUFFER_BYTES> {
     type Encode = T;
     type Decode = T;
     type Encoder = Self;
@@ -47,7 +52,7 @@ impl<T: Coded> Codec for Messages<T> {
     }
 }
 
-impl<T: Coded> Encoder for Messages<T> {
+impl<T: Coded, const BUFFER_BYTES: usize> Encoder for Messages<T, BUFFER_BYTES> {
     type Item = T;
     type Error = Status;
 
@@ -56,11 +61,11 @@ impl<T: Coded> Encoder for Messages<T> {
     }
 
     fn buffer_settings(&self) -> BufferSettings {
-        BufferSettings::new(BATCH_BYTES, BATCH_BYTES)
+        BufferSettings::new(BUFFER_BYTES, BATCH_BYTES)
     }
 }
 
-impl<T: Coded> Decoder for Messages<T> {
+impl<T: Coded, const BUFFER_BYTES: usize> Decoder for Messages<T, BUFFER_BYTES> {
     type Item = T;
     type Error = Status;
 
@@ -69,7 +74,7 @@ impl<T: Coded> Decoder for Messages<T> {
     }
 
     fn buffer_settings(&self) -> BufferSettings {
-        BufferSettings::new(BATCH_BYTES, BATCH_BYTES)
+        BufferSettings::new(BUFFER_BYTES, BATCH_BYTES)
     }
 }
 
@@ -80,8 +85,13 @@ pub(super) async fn call<T: Coded>(
 ) -> Outcome<BoxStream<'static, T>> {
     let mut client = tonic::client::Grpc::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
     client.ready().await?;
-    let path = PathAndQuery::from_static("/raftwire.bench.Raft/Call");
-    let answers = client.streaming(Request::new(requests), path, Messages(PhantomData)).await?;
+    let answers = client
+        .streaming(
+            Request::new(requests),
+            PathAndQuery::from_static(PATH),
+            Messages::<T>(PhantomData),
+        )
+        .await?;
     Ok(until_error(answers.into_inner()))
 }
 
@@ -137,5 +147,71 @@ where
     fn call(&mut self, request: Request<Streaming<T>>) -> Self::Future {
         let answers = self.0(until_error(request.into_inner()));
         std::future::ready(Ok(Response::new(answers.map(Ok).boxed())))
+    }
+}
+
+impl Coded for Bytes {
+    fn put(&self, out: &mut EncodeBuf<'_>) -> Outcome<()> {
+        out.put_slice(self);
+        Ok(())
+    }
+
+    fn get(bytes: Bytes) -> Outcome<Self> {
+        Ok(bytes)
+    }
+}
+
+const UNARY: Messages<Bytes, UNARY_BUFFER_BYTES> = Messages(PhantomData);
+
+pub(super) async fn call_unary(channel: Channel, request: Bytes) -> Outcome<Bytes> {
+    let mut client = tonic::client::Grpc::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
+    client.ready().await?;
+    let path = PathAndQuery::from_static(PATH);
+    Ok(client.unary(Request::new(request), path, UNARY).await?.into_inner())
+}
+
+pub(super) fn serve_unary<F, A>(listener: TcpListener, answer: F) -> Outcome<()>
+where
+    F: Fn(Bytes) -> A + Clone + Send + Sync + 'static,
+    A: Future<Output = Outcome<Bytes>> + Send + 'static,
+{
+    tokio::spawn(tuned_server().serve_with_incoming(Unary(answer), socket::accept(listener)?));
+    Ok(())
+}
+
+#[derive(Clone)]
+struct Unary<F>(F);
+
+impl<F, A> Service<http::Request<body::Body>> for Unary<F>
+where
+    F: Fn(Bytes) -> A + Clone + Send + 'static,
+    A: Future<Output = Outcome<Bytes>> + Send + 'static,
+{
+    type Response = http::Response<body::Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<Self::Response, Self::Error>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<body::Body>) -> Self::Future {
+        let (method, server) = (self.clone(), tonic::server::Grpc::new(UNARY));
+        let mut server = server.max_decoding_message_size(MESSAGE_BYTES_MAX);
+        Box::pin(async move { Ok(server.unary(method, request).await) })
+    }
+}
+
+impl<F, A> UnaryService<Bytes> for Unary<F>
+where
+    F: Fn(Bytes) -> A,
+    A: Future<Output = Outcome<Bytes>> + Send + 'static,
+{
+    type Response = Bytes;
+    type Future = BoxFuture<Response<Bytes>, Status>;
+
+    fn call(&mut self, request: Request<Bytes>) -> Self::Future {
+        let answer = self.0(request.into_inner());
+        Box::pin(async { answer.await.map(Response::new).map_err(Status::from_error) })
     }
 }

@@ -18,6 +18,11 @@ pub const BUILD: &str = env!("RAFTWIRE_BUILD");
 /// The id of the node that leads.
 pub const LEADER: u64 = 1;
 
+/// How many entries a node of raft-rs applies between two compactions of its log.
+pub const COMPACT_ENTRIES: u64 = 4096;
+
+pub const WORKERS: usize = 2;
+
 pub const VALUE_BYTES_MAX: u32 = 65_536;
 
 /// How long a node may take to answer, beyond the time of its load.
@@ -42,7 +47,7 @@ pub enum Network {
     /// raftwire with commands in the format `Postcard`. Only for openraft 0.9.
     Postcard,
     Tonic,
-    /// Only for openraft.
+    UnaryTonic,
     Json,
     PlainSocket,
     BareSocket,
@@ -72,14 +77,32 @@ pub struct Commands {
     pub are_forwarded: bool,
 }
 
+impl Commands {
+    /// Returns how many applied entries a node keeps.
+    pub fn kept_entries(self) -> u64 {
+        let entries_max = if self.are_packed { 1000 } else { 20_000 };
+        ((256 << 20) / u64::from(self.value_bytes.max(1))).min(entries_max)
+    }
+}
+
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Start {
     pub id: u64,
     pub kind: Kind,
     /// The URL that the other nodes must dial, if a relay is in front of this node.
     pub advertised: Option<String>,
-    /// With a folder, the node runs as in production: with TLS, and with a log on the disk.
+    pub setup: Setup,
+}
+
+/// How a node runs. The default is one thread, a log in memory, and no TLS.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Setup {
+    /// With a folder, the node syncs its log there.
     pub folder: Option<PathBuf>,
+    /// TLS needs the folder, for its certificate.
+    pub has_tls: bool,
+    /// Whether the node has [`WORKERS`] threads of tokio.
+    pub has_workers: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -100,6 +123,8 @@ pub struct Load {
     pub window: usize,
     pub bytes: u32,
     pub time: Duration,
+    /// The mean of the random pause before each write. Without a pause, the writers move in step.
+    pub pause: Option<Duration>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -1,4 +1,4 @@
-//! The process of a node of `raftwire bench embed`. All its work runs on one thread, except for writes to the disk.
+//! The process of a node of `raftwire bench embed`. Unless it has workers, all its work runs on one thread, except for writes to the disk.
 
 mod bare;
 mod batcher;
@@ -9,12 +9,14 @@ mod node;
 mod openraft;
 mod openraft_09;
 mod openraft_node;
+mod pauses;
 mod plain;
 mod production;
 mod raft_codec;
 mod raft_rs;
 mod requests;
 mod socket;
+mod unary;
 
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -34,7 +36,8 @@ fn main() -> Outcome<()> {
 fn built() -> Built {
     let networks = [
         (Network::Tonic, env!("RAFTWIRE_TONIC"), grpc::ABOUT),
-        (Network::Json, env!("RAFTWIRE_HYPER"), openraft::json::ABOUT),
+        (Network::UnaryTonic, env!("RAFTWIRE_TONIC"), unary::ABOUT_TONIC),
+        (Network::Json, env!("RAFTWIRE_HYPER"), unary::ABOUT_JSON),
         (Network::PlainSocket, env!("RAFTWIRE_TOKIO"), plain::ABOUT),
         (Network::BareSocket, env!("RAFTWIRE_TOKIO"), bare::ABOUT),
     ];

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use raftwire::transport::TransportConfig;
 use raftwire::{ClusterId, MemberId};
-use raftwire_embedded::Commands;
 
 use crate::node::Outcome;
 use crate::production::{TLS, peer_url};
@@ -23,12 +22,6 @@ pub(super) fn host_settings(id: MemberId, url: &str) -> Outcome<TransportConfig>
     Ok(settings)
 }
 
-/// Returns how many applied entries a node keeps.
-pub(super) fn kept_entries(shape: Commands) -> u64 {
-    let entries_max = if shape.are_packed { 1000 } else { 20_000 };
-    ((256 << 20) / u64::from(shape.value_bytes.max(1))).min(entries_max)
-}
-
 /// Defines `config` and the node `Openraft`. The module needs `commands`, `pack`, `ToLeader`, and the names of its release.
 macro_rules! define_node {
     () => {
@@ -36,10 +29,10 @@ macro_rules! define_node {
         use raftwire::raftpb::Message;
         use raftwire::transport::{PeerStats, Transport};
         use raftwire_embedded::{ANSWER_TIME_MAX, LEADER, Load};
-        use std::time::Instant;
+        use std::time::{Duration, Instant};
         use $crate::node::{HEARTBEAT_MS, Node, record_latency, streams_open};
         use $crate::openraft_node::{ELECTION_MS, PURGE_PAUSE};
-        use $crate::{batcher::Batcher, production::peer_url};
+        use $crate::{batcher::Batcher, pauses::after_pause, production::peer_url};
 
         pub(super) struct Openraft {
             id: u64,
@@ -88,7 +81,7 @@ macro_rules! define_node {
             fn run(&self, load: Load) -> BoxFuture<'_, Outcome<u64>> {
                 Box::pin(async move {
                     let (command, end) = (commands(load, self.shape)?, Instant::now() + load.time);
-                    let propose = |_| tokio::spawn(self.propose(command.clone(), end));
+                    let propose = |_| tokio::spawn(self.propose(command.clone(), load.pause, end));
                     let counts = tokio::select! {
                         counts = try_join_all((0..load.window).map(propose)) => counts?,
                         Err(error) = purge(self.raft.clone(), self.shape) => return Err(error),
@@ -157,7 +150,12 @@ macro_rules! define_node {
             }
 
             /// Returns a future that writes one value at a time until `end`. Its result is the number of writes.
-            fn propose<F>(&self, command: F, end: Instant) -> BoxFuture<'static, Outcome<u64>>
+            fn propose<F>(
+                &self,
+                command: F,
+                pause: Option<Duration>,
+                end: Instant,
+            ) -> BoxFuture<'static, Outcome<u64>>
             where
                 F: Fn(u64) -> Command + Send + 'static,
             {
@@ -166,6 +164,12 @@ macro_rules! define_node {
                 Box::pin(async move {
                     let (mut count, mut now) = (0, Instant::now());
                     while count == 0 || now < end {
+                        if let Some(mean) = pause {
+                            let (wake, woken) = tokio::sync::oneshot::channel();
+                            after_pause(mean, || _ = wake.send(()));
+                            woken.await?;
+                            now = Instant::now();
+                        }
                         let command = command(count);
                         match (&forwarder, &batcher) {
                             (Some(forwarder), _) => _ = forwarder.write(command).await?,
@@ -183,7 +187,7 @@ macro_rules! define_node {
 
         /// Removes old entries that all followers have, again and again. It does nothing at a follower.
         async fn purge(raft: Raft, shape: Commands) -> Outcome<()> {
-            let kept = kept_entries(shape);
+            let kept = shape.kept_entries();
             loop {
                 let metrics = raft.wait(None).metrics(|_| true, "any metrics").await?;
                 if let Some(last) = at_all_nodes(&metrics).filter(|last| *last > kept) {

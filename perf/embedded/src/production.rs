@@ -1,14 +1,15 @@
-//! What a node has in production: TLS, and a log with fsync. All networks get the same.
+//! What a node may have in production: TLS, a log with fsync, and several workers. All networks get the same.
 //!
-//! Such a node is alone in its process, so both are statics.
+//! Such a node is alone in its process, so all three are statics.
 
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
 use std::sync::{OnceLock, mpsc};
 
 use raftwire::tls::{Tls, TlsConfig};
+use raftwire_embedded::{Setup, WORKERS};
+use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 
 use crate::node::Outcome;
@@ -18,18 +19,29 @@ const LOG_BYTES_MAX: u64 = 64 << 20;
 
 pub(super) static TLS: OnceLock<Tls> = OnceLock::new();
 pub(super) static DISK: OnceLock<Disk> = OnceLock::new();
+pub(super) static RUNTIME: OnceLock<Runtime> = OnceLock::new();
 
-/// Creates a certificate and a log in `folder`.
-pub(super) fn start(folder: &Path) -> Outcome<()> {
-    let tls = Tls::new(TlsConfig::self_signed(folder, &["127.0.0.1"], 1)?)?;
+const HAS_NODE: &str = "this process already has a node";
+
+/// Creates what `setup` asks for.
+pub(super) fn start(setup: &Setup) -> Outcome<()> {
+    if setup.has_workers {
+        let runtime = Builder::new_multi_thread().worker_threads(WORKERS).enable_all().build()?;
+        RUNTIME.set(runtime).map_err(|_| HAS_NODE)?;
+    }
+    let Some(folder) = &setup.folder else { return Ok(()) };
+    std::fs::create_dir_all(folder)?;
+    if setup.has_tls {
+        let tls = Tls::new(TlsConfig::self_signed(folder, &["127.0.0.1"], 1)?)?;
+        TLS.set(tls).map_err(|_| HAS_NODE)?;
+    }
     let (file, (sender, records)) = (File::create(folder.join("log"))?, mpsc::channel());
     std::thread::spawn(move || {
         if let Err(error) = write_records(&file, &records) {
             eprintln!("cannot write the log: {error}");
         }
     });
-    let are_set = TLS.set(tls).is_ok() && DISK.set(Disk(sender)).is_ok();
-    Ok(are_set.then_some(()).ok_or("this process already has a node")?)
+    Ok(DISK.set(Disk(sender)).map_err(|_| HAS_NODE)?)
 }
 
 /// Returns the URL of a node for raftwire. The other networks keep `http`, and get TLS from their sockets.

@@ -55,8 +55,8 @@ fn answer(request: Request, driver: &Driver, nodes: &mut Nodes) -> Outcome<Value
     let node = |id| nodes.get(&id).cloned().ok_or("the node is not started");
     Ok(match request {
         Request::Built => json!(built()),
-        Request::Start(Start { id, kind, advertised, folder }) => {
-            folder.as_deref().map(production::start).transpose()?;
+        Request::Start(Start { id, kind, advertised, setup }) => {
+            production::start(&setup)?;
             let (listener, ledger) = (TcpListener::bind("127.0.0.1:0")?, Ledger::new(id));
             let url = format!("http://{}", listener.local_addr()?);
             let advertised = advertised.unwrap_or_else(|| url.clone());
@@ -107,5 +107,6 @@ fn run_on<T: Send + 'static>(
     driver: &Driver,
     work: impl Future<Output = Outcome<T>> + Send + 'static,
 ) -> Outcome<T> {
-    driver.handle().block_on(driver.handle().spawn(work))?
+    let runtime = production::RUNTIME.get().map_or(driver.handle(), |it| it.handle());
+    runtime.block_on(runtime.spawn(work))?
 }

@@ -1,4 +1,4 @@
-//! The network of openraft's examples: one POST with JSON for each call, over HTTP/1.1.
+//! The networks that most services have: one call for each request, with tonic or with JSON over HTTP/1.1.
 
 use std::net::TcpListener;
 
@@ -12,77 +12,95 @@ use hyper::service::service_fn;
 use hyper::{Request, Response};
 use hyper_util::client::legacy;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use openraft::errors::RPCError;
-use openraft::network::{NetAppend, RPCOption};
-use openraft::raft::{AppendEntriesRequest, AppendResult};
+use raftwire_embedded::Network;
+use raftwire_embedded::tuned::tuned_endpoint;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tonic::transport::Channel;
 
-use super::frame::Frame;
-use super::{Raft, Types, failed};
+use crate::grpc;
 use crate::node::Outcome;
 use crate::socket::{self, Connector};
 
-pub(crate) const ABOUT: &str = "What the examples of openraft do: one POST with \
+pub(super) const ABOUT_JSON: &str = "What the examples of openraft do: one POST with \
     serde_json for each call, on a kept connection, and the next append only after the answer. A value \
     is a JSON string. It does a little less than they do: it uses hyper's client without reqwest around \
-    it, and hyper's server instead of the actix-web of the examples for 0.9. Its JSON has shorter keys, \
-    and its calls have no timeout.";
+    it, and hyper's server instead of the actix-web of the examples for 0.9. Its calls have no timeout. \
+    For raft-rs, a call has all messages that wait for a node.";
+
+pub(super) const ABOUT_TONIC: &str = "One unary call of gRPC for each request, on a kept channel, and \
+    the next append only after the answer. A request is protobuf for openraft 0.10, and postcard for the \
+    other libraries. For raft-rs, a call has all messages that wait for a node.";
 
 const JSON: &str = "application/json";
-const APPEND: &str = "/append";
-pub(super) const VOTE: &str = "/vote";
 
-pub(crate) struct Client {
-    url: String,
-    pool: legacy::Client<Connector, Full<Bytes>>,
+/// Returns a value in the format of a network.
+pub(super) fn encode(network: Network, value: &impl Serialize) -> Outcome<Bytes> {
+    let is_json = network == Network::Json;
+    Ok(if is_json { serde_json::to_vec(value)? } else { postcard::to_stdvec(value)? }.into())
+}
+
+pub(super) fn decode<T: DeserializeOwned>(network: Network, bytes: &[u8]) -> Outcome<T> {
+    let is_json = network == Network::Json;
+    Ok(if is_json { serde_json::from_slice(bytes)? } else { postcard::from_bytes(bytes)? })
+}
+
+pub(super) enum Client {
+    Tonic(Channel),
+    Json(String, Box<legacy::Client<Connector, Full<Bytes>>>),
 }
 
 impl Client {
-    pub(super) fn new(url: String) -> Self {
-        Self { url, pool: legacy::Client::builder(TokioExecutor::new()).build(Connector) }
+    pub(super) fn new(network: Network, url: &str) -> Outcome<Self> {
+        if network == Network::Json {
+            let pool = legacy::Client::builder(TokioExecutor::new()).build(Connector);
+            return Ok(Self::Json(url.to_owned(), pool.into()));
+        }
+        Ok(Self::Tonic(tuned_endpoint(url)?.connect_with_connector_lazy(Connector)))
     }
 
-    pub(super) async fn post(&self, path: &str, frame: Frame) -> Outcome<Frame> {
-        let request = Request::post(format!("{}{path}", self.url)).header(CONTENT_TYPE, JSON);
-        let request = request.body(serde_json::to_vec(&frame)?.into())?;
-        parse(self.pool.request(request).await?.into_body()).await
+    pub(super) const fn network(&self) -> Network {
+        match self {
+            Self::Tonic(_) => Network::UnaryTonic,
+            Self::Json(..) => Network::Json,
+        }
+    }
+
+    pub(super) async fn call(&self, request: Bytes) -> Outcome<Bytes> {
+        match self {
+            Self::Tonic(channel) => grpc::call_unary(channel.clone(), request).await,
+            Self::Json(url, pool) => {
+                let request = Request::post(url).header(CONTENT_TYPE, JSON).body(request.into())?;
+                Ok(pool.request(request).await?.into_body().collect().await?.to_bytes())
+            }
+        }
     }
 }
 
-impl NetAppend<Types> for Client {
-    async fn append_entries(
-        &mut self,
-        request: AppendEntriesRequest<Types>,
-        _: RPCOption,
-    ) -> Result<AppendResult<Types>, RPCError<Types>> {
-        let answer = self.post(APPEND, Frame::of_append(request)).await;
-        Ok(answer.map_err(failed)?.result())
+/// Answers each call with `answer`. Over HTTP/1.1, an error closes the connection.
+pub(super) fn serve<F, A>(network: Network, listener: TcpListener, answer: F) -> Outcome<()>
+where
+    F: Fn(Bytes) -> A + Clone + Send + Sync + 'static,
+    A: Future<Output = Outcome<Bytes>> + Send + 'static,
+{
+    if network != Network::Json {
+        return grpc::serve_unary(listener, answer);
     }
-}
-
-pub(super) fn serve(raft: Raft, listener: TcpListener) -> Outcome<()> {
+    let service = service_fn(move |request: Request<Incoming>| {
+        let answer = answer.clone();
+        async move {
+            let request = request.into_body().collect().await?.to_bytes();
+            let body = Full::new(answer(request).await?);
+            Outcome::Ok(Response::builder().header(CONTENT_TYPE, JSON).body(body)?)
+        }
+    });
     let mut sockets = socket::accept(listener)?;
     tokio::spawn(async move {
         while let Some(Ok(socket)) = sockets.next().await {
-            let raft = raft.clone();
-            let service = service_fn(move |request| answer(raft.clone(), request));
-            tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(socket), service));
+            tokio::spawn(
+                http1::Builder::new().serve_connection(TokioIo::new(socket), service.clone()),
+            );
         }
     });
     Ok(())
-}
-
-/// An error closes the connection.
-async fn answer(raft: Raft, request: Request<Incoming>) -> Outcome<Response<Full<Bytes>>> {
-    let is_vote = request.uri().path() == VOTE;
-    let frame = parse(request.into_body()).await?;
-    let answer = if is_vote {
-        Frame::of_ballot(&raft.vote(frame.vote_request()).await?)
-    } else {
-        Frame::of_result(raft.append_entries(frame.append()).await?)
-    };
-    Ok(Response::builder().header(CONTENT_TYPE, JSON).body(serde_json::to_vec(&answer)?.into())?)
-}
-
-async fn parse(body: Incoming) -> Outcome<Frame> {
-    Ok(serde_json::from_slice(&body.collect().await?.to_bytes())?)
 }

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Lines, Write};
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
-use raftwire_embedded::{Applied, Await, Commands, Connect, Kind, Load, Network, Start};
+use raftwire_embedded::{Applied, Await, Commands, Connect, Kind, Load, Network, Setup, Start};
 use raftwire_testkit::process;
 use serde_json::{Value, json};
 
@@ -44,15 +44,18 @@ fn instructions(kind: Kind) -> f64 {
         (id, Program::start(process::command("valgrind").args(arguments)))
     });
     let urls = nodes.each_mut().map(|(id, node)| {
-        let started =
-            node.ask("start", json!(Start { id: *id, kind, advertised: None, folder: None }));
+        let started = node.ask(
+            "start",
+            json!(Start { id: *id, kind, advertised: None, setup: Setup::default() }),
+        );
         started["url"].as_str().expect("a URL").to_owned()
     });
     for (id, node) in nodes.iter_mut().rev() {
         node.ask("connect", json!(Connect { id: *id, urls: urls.to_vec() }));
     }
     // The count includes the start of the nodes, so the run must be long.
-    let (load, mut commits) = (Load { window: 256, bytes: 256, time: Duration::from_secs(1) }, 0.0);
+    let (load, mut commits) =
+        (Load { window: 256, bytes: 256, time: Duration::from_secs(1), pause: None }, 0.0);
     while commits < 100_000.0 {
         commits += nodes[0].1.ask("run", json!(load))["operations"].as_f64().expect("a count");
     }
@@ -104,12 +107,13 @@ fn a_skipped_value_shows_with_each_library() {
         let mut program =
             Program::start(process::command(PROGRAM).env("RAFTWIRE_PLANTED_SKIP", "3"));
         let mut ask = |op, request| program.ask(op, request);
-        let start = |id| json!(Start { id, kind, advertised: None, folder: None });
+        let start = |id| json!(Start { id, kind, advertised: None, setup: Setup::default() });
         let urls = [1, 2, 3].map(|id| ask("start", start(id))["url"].to_string());
         for id in [3, 2, 1] {
             ask("connect", json!(Connect { id, urls: urls.to_vec() }));
         }
-        let done = ask("run", json!(Load { window: 4, bytes: 1, time: Duration::ZERO }));
+        let done =
+            ask("run", json!(Load { window: 4, bytes: 1, time: Duration::ZERO, pause: None }));
         let mut applied = |id, index| -> Applied {
             serde_json::from_value(ask("applied", json!(Await { id, index }))).unwrap()
         };

@@ -601,6 +601,26 @@ fn embed_measures_writers_at_a_follower_with_tls_and_fsync() {
 }
 
 #[test]
+fn embed_measures_a_service_beside_unary_calls() {
+    for place in [&[][..], &["--at-follower"]] {
+        let options = [&["--service", "--proposers=8", "--duration=10ms"], place].concat();
+        let report = measure("embed", &options);
+        let all = ["raftwire", "raftwire, packed", "unary tonic", "JSON over HTTP", "plain socket"];
+        let mut expected = Vec::new();
+        for operation in ["commit with openraft", "commit with openraft 0.9", "commit with raft-rs"]
+        {
+            let has = |name: &&str| !(operation.ends_with("-rs") && name.ends_with("packed"));
+            expected.extend(all.into_iter().filter(has).map(|name| [operation, name]));
+        }
+        assert_eq!(columns(&report, ["operation", "contender"]), expected);
+        for row in list(&report, "rows") {
+            assert!(text(row, "input").starts_with("8 proposers, service, "), "{row}");
+            assert!(expect(row, "max") > 500.0, "a commit takes a round trip or more: {row}");
+        }
+    }
+}
+
+#[test]
 fn embed_measures_packed_vectors() {
     let report = measure("embed", &["--pack", "--vector", "--proposers=8", "--duration=10ms"]);
     let all = ["raftwire", "raftwire, postcard", "plain socket", "bare raft"];

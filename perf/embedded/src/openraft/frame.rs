@@ -8,6 +8,7 @@ use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteReques
 use openraft::type_config::alias::{LogIdOf, VoteOf};
 use openraft::{BasicNode, EntryPayload, Membership, Vote};
 use prost::Message;
+use raftwire_embedded::Network;
 use raftwire_openraft_010::Payload;
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -144,6 +145,20 @@ impl Frame {
             is_refused,
             ..Self::default()
         }
+    }
+
+    /// Returns the body of a unary call: JSON, or protobuf for tonic.
+    pub(super) fn write(&self, network: Network) -> Outcome<Bytes> {
+        let is_json = network == Network::Json;
+        Ok(if is_json { serde_json::to_vec(self)? } else { self.encode_to_vec() }.into())
+    }
+
+    pub(super) fn read(network: Network, body: Bytes) -> Outcome<Self> {
+        Ok(if network == Network::Json {
+            serde_json::from_slice(&body)?
+        } else {
+            Self::decode(body)?
+        })
     }
 
     pub(super) fn of_vote_request(request: &VoteRequest<Types>) -> Self {

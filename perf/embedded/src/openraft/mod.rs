@@ -1,7 +1,6 @@
 //! A node of openraft with a state machine that only counts.
 
 mod frame;
-pub(super) mod json;
 mod log;
 mod others;
 
@@ -24,7 +23,7 @@ use raftwire_openraft_010::{Forwarder, GroupId, Host, Packing, Payload, Serde, m
 
 use crate::ledger::Ledger;
 use crate::node::{Outcome, value};
-use crate::openraft_node::{define_node, host_settings, kept_entries};
+use crate::openraft_node::{define_node, host_settings};
 use others::ToLeader;
 
 openraft::declare_raft_types!(pub(super) Types: D = Payload, R = ());
@@ -43,7 +42,7 @@ pub(super) async fn start(
     url: &str,
     ledger: Ledger,
 ) -> Outcome<Openraft> {
-    let (config, log) = (config(id, kept_entries(shape)), log::Log::default());
+    let (config, log) = (config(id, shape.kept_entries()), log::Log::default());
     let machine = Machine(Default::default(), ledger);
     if let Network::Raftwire | Network::Pipelined = network {
         let host = Host::start(host_settings(member_id(id), url)?, listener)?;

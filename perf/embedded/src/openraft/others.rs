@@ -1,4 +1,4 @@
-//! The networks that openraft is compared on: tonic, JSON over HTTP, a plain and a bare socket, and calls within one process.
+//! The networks that openraft is compared on: streams of tonic, unary calls, a plain and a bare socket, and calls within one process.
 //!
 //! They have what a cluster with one leader needs: appends, votes and forwarded writes.
 
@@ -12,8 +12,8 @@ use futures_util::{Stream, StreamExt, stream};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError};
 use openraft::network::{
-    Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
-    stream_append_sequential,
+    Backoff, NetAppend, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote,
+    RPCOption, stream_append_sequential,
 };
 use openraft::raft::{
     AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
@@ -27,10 +27,10 @@ use tokio::sync::mpsc::UnboundedSender;
 use tonic::transport::Channel;
 
 use super::frame::Frame;
-use super::{Command, Raft, Types, failed, json};
+use super::{Command, Raft, Types, failed};
 use crate::node::{Outcome, outgoing};
 use crate::socket::Connector;
-use crate::{bare, grpc, plain};
+use crate::{bare, grpc, plain, unary};
 
 /// The nodes of this process.
 static LOCAL: Mutex<BTreeMap<u64, Raft>> = Mutex::new(BTreeMap::new());
@@ -38,8 +38,9 @@ static LOCAL: Mutex<BTreeMap<u64, Raft>> = Mutex::new(BTreeMap::new());
 /// Offers a node to the others: on `listener`, and within this process.
 pub(super) fn serve(id: u64, network: Network, raft: Raft, listener: TcpListener) -> Outcome<()> {
     LOCAL.lock().unwrap_or_else(PoisonError::into_inner).insert(id, raft.clone());
-    if let Network::Json = network {
-        return json::serve(raft, listener);
+    if let Network::Json | Network::UnaryTonic = network {
+        let answer = move |request| answer_unary(raft.clone(), network, request);
+        return unary::serve(network, listener, answer);
     }
     let answer = move |frames| stream::once(answer(raft.clone(), frames)).flatten().boxed();
     match bare::reader(network) {
@@ -56,43 +57,76 @@ async fn answer(raft: Raft, mut frames: BoxStream<'static, Frame>) -> BoxStream<
         return stream::iter(response.as_ref().map(Frame::of_ballot)).boxed();
     }
     if first.as_ref().is_some_and(Frame::has_writes) {
-        let write = move |frame: Frame| {
-            let raft = raft.clone();
-            async move {
-                let results = raft
-                    .client_write_many(frame.writes().collect::<Vec<_>>(), Default::default())
-                    .await
-                    .ok()?;
-                let log_ids: Vec<_> = results.map(|it| Some(it.ok()?.ok()?.log_id)).collect().await;
-                log_ids
-                    .iter()
-                    .all(Option::is_some)
-                    .then(|| Frame::of_written(log_ids.into_iter().flatten()))
-            }
-        };
+        let write = move |frame| answer_writes(raft.clone(), frame);
         return stream::iter(first).chain(frames).filter_map(write).boxed();
     }
     let results = raft.stream_append(stream::iter(first).chain(frames).map(Frame::append));
     results.filter_map(|result| ready(result.ok().map(Frame::of_result))).boxed()
 }
 
-/// A call on which a follower forwards one batch of commands at a time.
-pub(super) struct ToLeader(UnboundedSender<Frame>, BoxStream<'static, Frame>);
+async fn answer_writes(raft: Raft, frame: Frame) -> Option<Frame> {
+    let writes: Vec<_> = frame.writes().collect();
+    let results = raft.client_write_many(writes, Default::default()).await.ok()?;
+    let log_ids: Vec<_> = results.map(|it| Some(it.ok()?.ok()?.log_id)).collect().await;
+    log_ids.iter().all(Option::is_some).then(|| Frame::of_written(log_ids.into_iter().flatten()))
+}
+
+async fn answer_unary(raft: Raft, network: Network, request: Bytes) -> Outcome<Bytes> {
+    let frame = Frame::read(network, request)?;
+    let answer = if frame.is_vote_request() {
+        Frame::of_ballot(&raft.vote(frame.vote_request()).await?)
+    } else if frame.has_writes() {
+        answer_writes(raft, frame).await.ok_or("raft has not committed a batch")?
+    } else {
+        Frame::of_result(raft.append_entries(frame.append()).await?)
+    };
+    answer.write(network)
+}
+
+impl unary::Client {
+    async fn ask(&self, request: Frame) -> Outcome<Frame> {
+        Frame::read(self.network(), self.call(request.write(self.network())?).await?)
+    }
+}
+
+impl NetAppend<Types> for unary::Client {
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<Types>,
+        _: RPCOption,
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        Ok(self.ask(Frame::of_append(request)).await.map_err(failed)?.result())
+    }
+}
+
+/// The way on which a follower forwards one batch of commands at a time.
+pub(super) enum ToLeader {
+    Stream(UnboundedSender<Frame>, BoxStream<'static, Frame>),
+    Unary(unary::Client),
+}
 
 impl ToLeader {
     pub(super) async fn connect(network: Network, url: &str) -> Outcome<Self> {
+        if let Network::Json | Network::UnaryTonic = network {
+            return Ok(Self::Unary(unary::Client::new(network, url)?));
+        }
         let (sender, frames) = outgoing();
         let answers = if network == Network::Tonic {
             grpc::call(tuned_endpoint(url)?.connect_with_connector_lazy(Connector), frames).await
         } else {
             bare::call(url, plain::read, frames).await
         };
-        Ok(Self(sender, answers?))
+        Ok(Self::Stream(sender, answers?))
     }
 
     pub(super) async fn write(&mut self, commands: Vec<Command>) -> Outcome<()> {
-        self.0.send(Frame::of_writes(commands))?;
-        Ok(self.1.next().await.map(drop).ok_or("the leader has not answered")?)
+        match self {
+            Self::Stream(sender, answers) => {
+                sender.send(Frame::of_writes(commands))?;
+                Ok(answers.next().await.map(drop).ok_or("the leader has not answered")?)
+            }
+            Self::Unary(client) => Box::pin(client.ask(Frame::of_writes(commands))).await.map(drop),
+        }
     }
 }
 
@@ -100,7 +134,7 @@ pub(super) struct Factory(pub(super) Network);
 
 pub(super) enum Client {
     Tonic(Channel),
-    Json(Box<json::Client>),
+    Unary(unary::Client),
     /// Each call has a connection of its own to this URL. Under load, all appends are one call.
     BareSocket(String),
     PlainSocket(String),
@@ -116,7 +150,9 @@ impl RaftNetworkFactory<Types> for Factory {
             Network::Tonic => tuned_endpoint(&node.addr)
                 .ok()
                 .map(|it| Client::Tonic(it.connect_with_connector_lazy(Connector))),
-            Network::Json => Some(Client::Json(json::Client::new(node.addr.clone()).into())),
+            Network::Json | Network::UnaryTonic => {
+                unary::Client::new(self.0, &node.addr).ok().map(Client::Unary)
+            }
             Network::BareSocket => Some(Client::BareSocket(node.addr.clone())),
             Network::PlainSocket => Some(Client::PlainSocket(node.addr.clone())),
             Network::Raftwire | Network::Pipelined | Network::Postcard | Network::None => LOCAL
@@ -147,7 +183,7 @@ impl NetStreamAppend<Types> for Client {
                     let answers = grpc::call(channel.clone(), input.map(Frame::of_append)).await;
                     Ok(answers.map_err(failed)?.map(|frame| Ok(frame.result())).boxed())
                 }
-                Self::Json(client) => stream_append_sequential(&mut **client, input, option).await,
+                Self::Unary(client) => stream_append_sequential(client, input, option).await,
                 Self::BareSocket(url) => {
                     // A later append without entries only has a new commit index.
                     let needed = input.enumerate().filter_map(|(at, request)| {
@@ -178,8 +214,8 @@ impl NetVote<Types> for Client {
         let frames = stream::iter([Frame::of_vote_request(&request)]);
         let answers = match self {
             Self::Tonic(channel) => grpc::call(channel.clone(), frames).await,
-            Self::Json(client) => {
-                let answer = client.post(json::VOTE, Frame::of_vote_request(&request)).await;
+            Self::Unary(client) => {
+                let answer = client.ask(Frame::of_vote_request(&request)).await;
                 return Ok(answer.map_err(failed)?.ballot());
             }
             Self::BareSocket(url) | Self::PlainSocket(url) => {

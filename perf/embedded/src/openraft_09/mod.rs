@@ -7,6 +7,7 @@ use std::io::Cursor;
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use bytes::Bytes;
 use futures_util::StreamExt;
 use openraft_09::error::{
     Fatal, InstallSnapshotError, RPCError, RaftError, ReplicationClosed, StreamingError,
@@ -30,9 +31,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::ledger::Ledger;
 use crate::node::{Outcome, value};
-use crate::openraft_node::{define_node, host_settings, kept_entries};
+use crate::openraft_node::{define_node, host_settings};
 use crate::plain::Typed;
-use crate::socket;
+use crate::{socket, unary};
 
 openraft_09::declare_raft_types!(Types: D = Command, R = ());
 
@@ -74,7 +75,7 @@ pub(super) async fn start(
     url: &str,
     ledger: Ledger,
 ) -> Outcome<Openraft> {
-    let (config, log) = (config(id, kept_entries(shape)), log::Log::default());
+    let (config, log) = (config(id, shape.kept_entries()), log::Log::default());
     let machine = Machine(Default::default(), ledger);
     if let Network::Raftwire | Network::Pipelined | Network::Postcard = network {
         let host = Host::start(host_settings(member_of(&id), url)?, listener)?;
@@ -92,12 +93,17 @@ pub(super) async fn start(
     }
     let raft = Raft::new(id, config, Factory(network), log, machine).await?;
     LOCAL.lock().unwrap_or_else(PoisonError::into_inner).insert(id, raft.clone());
-    let (mut sockets, served) = (socket::accept(listener)?, raft.clone());
-    tokio::spawn(async move {
-        while let Some(Ok(socket)) = sockets.next().await {
-            tokio::spawn(serve(served.clone(), Typed::new(socket)));
-        }
-    });
+    let served = raft.clone();
+    if let Network::Json | Network::UnaryTonic = network {
+        unary::serve(network, listener, move |it| answer_unary(served.clone(), network, it))?;
+    } else {
+        let mut sockets = socket::accept(listener)?;
+        tokio::spawn(async move {
+            while let Some(Ok(socket)) = sockets.next().await {
+                tokio::spawn(serve(served.clone(), Typed::new(socket)));
+            }
+        });
+    }
     Ok(Openraft::on_other(id, raft, shape, network))
 }
 
@@ -114,7 +120,7 @@ fn commands(load: Load, shape: Commands) -> Outcome<impl Fn(u64) -> Command + Cl
     })
 }
 
-/// What the plain socket carries.
+/// What the rivals carry.
 #[derive(Serialize, Deserialize)]
 enum Request {
     Append(AppendEntriesRequest<Types>),
@@ -134,26 +140,42 @@ async fn serve(raft: Raft, mut socket: Typed) -> Outcome<()> {
                 let response = raft.vote(request).await?;
                 socket.send(&response).await?;
             }
-            Request::Writes(commands) => {
-                let written =
-                    try_join_all(commands.into_iter().map(|it| raft.client_write(it))).await?;
-                socket.send(&written.iter().map(|it| it.log_id).collect::<Vec<_>>()).await?;
-            }
+            Request::Writes(commands) => socket.send(&write_all(&raft, commands).await?).await?,
         }
     }
 }
 
-/// A connection on which a follower forwards one batch of commands at a time.
-struct ToLeader(Typed);
+async fn answer_unary(raft: Raft, network: Network, request: Bytes) -> Outcome<Bytes> {
+    let request = unary::decode(network, &request)?;
+    match request {
+        Request::Append(request) => unary::encode(network, &raft.append_entries(request).await?),
+        Request::Vote(request) => unary::encode(network, &raft.vote(request).await?),
+        Request::Writes(commands) => unary::encode(network, &write_all(&raft, commands).await?),
+    }
+}
+
+async fn write_all(raft: &Raft, commands: Vec<Command>) -> Outcome<Vec<LogId<u64>>> {
+    let written = try_join_all(commands.into_iter().map(|it| raft.client_write(it))).await?;
+    Ok(written.iter().map(|it| it.log_id).collect())
+}
+
+/// The way on which a follower forwards one batch of commands at a time.
+struct ToLeader(Client);
 
 impl ToLeader {
-    async fn connect(_: Network, url: &str) -> Outcome<Self> {
-        Ok(Self(Typed::new(socket::connect(&url.parse()?).await?)))
+    #[expect(clippy::unused_async, reason = "openraft 0.10 opens a stream here")]
+    async fn connect(network: Network, url: &str) -> Outcome<Self> {
+        Ok(Self(Client::new(network, url)))
     }
 
     async fn write(&mut self, commands: Vec<Command>) -> Outcome<()> {
-        self.0.send(&Request::Writes(commands)).await?;
-        self.0.receive::<Vec<LogId<u64>>>().await.map(drop)
+        let request = Request::Writes(commands);
+        let written: Outcome<Vec<LogId<u64>>> = match &mut self.0 {
+            Client::Plain(url, idle) => call(url, idle, request).await,
+            Client::Unary(client) => Box::pin(call_unary(client, request)).await,
+            Client::Local(_) => Err("the leader is in this process".into()),
+        };
+        written.map(drop)
     }
 }
 
@@ -162,7 +184,17 @@ struct Factory(Network);
 enum Client {
     /// The URL, and the connection while no call uses it. A call that is dropped closes its connection.
     Plain(String, Option<Box<Typed>>),
+    Unary(unary::Client),
     Local(Raft),
+}
+
+impl Client {
+    fn new(network: Network, url: &str) -> Self {
+        let is_unary = matches!(network, Network::Json | Network::UnaryTonic);
+        // If the URL is invalid, the plain socket reports that at its first call.
+        let unary = is_unary.then(|| unary::Client::new(network, url).ok()).flatten();
+        unary.map_or_else(|| Self::Plain(url.to_owned(), None), Self::Unary)
+    }
 }
 
 impl RaftNetworkFactory<Types> for Factory {
@@ -171,7 +203,7 @@ impl RaftNetworkFactory<Types> for Factory {
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> Client {
         match (self.0, LOCAL.lock().unwrap_or_else(PoisonError::into_inner).get(&target)) {
             (Network::None, Some(raft)) => Client::Local(raft.clone()),
-            _ => Client::Plain(node.addr.clone(), None),
+            _ => Client::new(self.0, &node.addr),
         }
     }
 }
@@ -194,6 +226,11 @@ async fn call<T: DeserializeOwned>(
     Ok(response)
 }
 
+async fn call_unary<T: DeserializeOwned>(client: &unary::Client, request: Request) -> Outcome<T> {
+    let network = client.network();
+    unary::decode(network, &client.call(unary::encode(network, &request)?).await?)
+}
+
 const NO_SNAPSHOTS: &str = "this network sends no snapshots";
 
 fn failed<E: std::error::Error>(error: impl ToString) -> Failure<E> {
@@ -210,7 +247,10 @@ impl RaftNetwork<Types> for Client {
             Self::Plain(url, idle) => {
                 call(url, idle, Request::Append(request)).await.map_err(failed)
             }
-            // A box keeps the large future out of the calls of the plain socket.
+            // A box keeps each large future out of the calls of the plain socket.
+            Self::Unary(client) => {
+                Box::pin(call_unary(client, Request::Append(request))).await.map_err(failed)
+            }
             Self::Local(raft) => Box::pin(raft.append_entries(request)).await.map_err(failed),
         }
     }
@@ -222,6 +262,7 @@ impl RaftNetwork<Types> for Client {
     ) -> Result<VoteResponse<u64>, Failure> {
         match self {
             Self::Plain(url, idle) => call(url, idle, Request::Vote(request)).await.map_err(failed),
+            Self::Unary(client) => call_unary(client, Request::Vote(request)).await.map_err(failed),
             Self::Local(raft) => raft.vote(request).await.map_err(failed),
         }
     }

@@ -2,6 +2,8 @@
 
 #![allow(clippy::useless_conversion, reason = "each codec of raft-rs has other types")]
 
+mod calls;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::net::TcpListener;
 use std::sync::{Mutex, PoisonError};
@@ -17,7 +19,7 @@ use raft::{INVALID_ID, RawNode};
 use raftwire::transport::PeerStats;
 use raftwire::{ClusterId, MemberId};
 use raftwire_embedded::tuned::tuned_endpoint;
-use raftwire_embedded::{LEADER, Load, Network};
+use raftwire_embedded::{COMPACT_ENTRIES, LEADER, Load, Network};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::oneshot;
 
@@ -25,12 +27,10 @@ use super::bare::{self, Flat};
 use super::grpc;
 use super::ledger::Ledger;
 use super::node::{HEARTBEAT_MS, Node, Outcome, outgoing, record_latency, streams_open, value};
+use super::pauses::after_pause;
 use super::production::{DISK, TLS, peer_url};
 use super::raft_codec::{self, Data, Input, Ours};
 use super::socket::Connector;
-
-/// How many entries a node applies between two compactions of its log.
-const COMPACT_ENTRIES: u64 = 4096;
 
 /// The nodes of this process.
 static LOCAL: Mutex<BTreeMap<u64, UnboundedSender<Work>>> = Mutex::new(BTreeMap::new());
@@ -43,6 +43,8 @@ enum Work {
     /// The ways to the other nodes, unless the network is raftwire.
     Connect(Vec<Way>),
     Run(Load, oneshot::Sender<u64>),
+    /// A writer has ended its pause.
+    Writer,
     Heartbeat,
 }
 
@@ -118,7 +120,7 @@ pub(super) fn start(
             deliver(messages, sender.clone());
             stream::pending().boxed()
         })?,
-        Network::Json => return Err("JSON over HTTP is a network for openraft only".into()),
+        Network::Json | Network::UnaryTonic => calls::serve(network, listener, sender)?,
         Network::PlainSocket | Network::BareSocket => {
             let (mut unsent, read) =
                 (Some(unsent), bare::reader(network).ok_or("it is no socket")?);
@@ -140,7 +142,8 @@ pub(super) fn start(
     let log = MemStorage::new_with_conf_state((vec![1, 2, 3], vec![]));
     let raft = RawNode::new(&config, log, &slog::Logger::root(slog::Discard, slog::o!()))?;
     let (ways, run) = (Vec::new(), None);
-    let node = Loop { raft, ours: ours.clone(), ways, run, ledger, compacted: 0 };
+    let node =
+        Loop { raft, ours: ours.clone(), ways, run, ledger, compacted: 0, work: work.clone() };
     tokio::spawn(async {
         if let Err(error) = node.run(queued).await {
             eprintln!("raft-rs: {error}");
@@ -164,6 +167,9 @@ impl RaftRs {
             let channel = tuned_endpoint(url)?.connect_with_connector(Connector).await?;
             tokio::spawn(grpc::call(channel, messages).await?.count());
             return Ok(Box::new(move |message| drop(sender.send(message))));
+        }
+        if let Network::Json | Network::UnaryTonic = self.network {
+            return calls::way_to(self.network, url);
         }
         if let Some(read) = bare::reader(self.network) {
             // A follower sends only to the leader.
@@ -225,6 +231,7 @@ struct Loop {
     run: Option<Run>,
     ledger: Ledger,
     compacted: u64,
+    work: UnboundedSender<Work>,
 }
 
 struct Run {
@@ -233,6 +240,10 @@ struct Run {
     end: Instant,
     proposed: u64,
     applied: u64,
+    /// How many writers are in their pause.
+    pausing: u64,
+    /// How many writers have ended their pause, and have not proposed yet.
+    woken: u64,
     /// How many values have a recorded latency.
     timed: u64,
     /// For each uncommitted batch: when it was proposed, and the number of its last value.
@@ -244,7 +255,33 @@ impl Run {
     fn new(load: Load, done: oneshot::Sender<u64>) -> Self {
         let (value, end) = (value(load).into(), Instant::now() + load.time);
         let proposals = VecDeque::new();
-        Self { load, value, end, proposed: 0, applied: 0, timed: 0, proposals, done }
+        Self {
+            load,
+            value,
+            end,
+            proposed: 0,
+            applied: 0,
+            pausing: 0,
+            woken: 0,
+            timed: 0,
+            proposals,
+            done,
+        }
+    }
+
+    const fn wake_writer(&mut self) {
+        (self.pausing, self.woken) = (self.pausing - 1, self.woken + 1);
+    }
+
+    /// Returns how many writers propose now. Lets the others of the `idle` ones pause.
+    fn take_writers(&mut self, idle: u64, work: &UnboundedSender<Work>) -> u64 {
+        let Some(mean) = self.load.pause else { return idle };
+        while self.pausing + self.woken < idle {
+            let work = work.clone();
+            after_pause(mean, move || drop(work.send(Work::Writer)));
+            self.pausing += 1;
+        }
+        std::mem::take(&mut self.woken)
     }
 
     /// Records the latency of the newly committed values. `open` is the number of uncommitted entries.
@@ -271,6 +308,7 @@ impl Loop {
                 match work {
                     Work::Input(input) => input.apply(&mut self.raft)?,
                     Work::Message(message) => raft_codec::step(&mut self.raft, message)?,
+                    Work::Writer => self.run.iter_mut().for_each(Run::wake_writer),
                     Work::Heartbeat => self.raft.ping(),
                     Work::Connect(ways) => {
                         self.ways = ways;
@@ -304,12 +342,13 @@ impl Loop {
         let now = Instant::now();
         run.record_commits(open, now);
         if run.proposed > 0 && now >= run.end {
-            if open == 0 && (from != LEADER || raft.prs().iter().all(|it| it.1.matched == last)) {
+            let is_idle = open == 0 && run.pausing == 0;
+            if is_idle && (from != LEADER || raft.prs().iter().all(|it| it.1.matched == last)) {
                 self.run.take().map(|run| run.done.send(run.proposed));
             }
             return Ok(());
         }
-        let room = (run.load.window as u64).saturating_sub(open);
+        let room = run.take_writers((run.load.window as u64).saturating_sub(open), &self.work);
         if room > 0 {
             run.proposed += room;
             run.proposals.push_back((now, run.proposed));

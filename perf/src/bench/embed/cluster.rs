@@ -3,7 +3,8 @@
 use std::io;
 
 use raftwire_embedded::{
-    ANSWER_TIME_MAX, Applied, Await, Connect, Done, Kind, LEADER, Load, Network, Start, Url, Writes,
+    ANSWER_TIME_MAX, Applied, Await, COMPACT_ENTRIES, Connect, Done, Kind, LEADER, Load, Network,
+    Setup, Start, Url, Writes,
 };
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -34,6 +35,10 @@ pub(super) struct Cluster {
     relays: Option<Relays>,
     /// How many values the leader has confirmed so far. The groups have no raft, and apply nothing.
     confirmed: Option<u64>,
+    /// The leader's last applied entry.
+    index: u64,
+    /// From this index on, the logs have their usual size.
+    full_index: u64,
     /// The folder of the logs. It is removed after the processes have ended.
     _scratch: Option<Scratch>,
 }
@@ -48,12 +53,27 @@ impl Cluster {
         let relays = Relays::start(options.distance())
             .map_err(|source| BenchError::io("the relays", source))?;
         let scratch = || Scratch::inside(&folder_on_disk(options.disk.as_deref())?);
-        let scratch = options.production.then(scratch).transpose()?;
-        let processes = Self::connect(contender, kind, relays.as_ref(), scratch.as_ref());
+        let scratch = (options.production || options.service).then(scratch).transpose()?;
+        let processes = Self::connect(contender, kind, relays.as_ref(), scratch.as_ref(), options);
         let failed = |reason| BenchError::Process { name: name.to_owned(), reason };
         let confirmed = (!matches!(kind, Kind::Groups(_))).then_some(0);
         let (processes, writer) = (processes.map_err(failed)?, options.at_follower.into());
-        Ok(Self { name, processes, writer, relays, confirmed, _scratch: scratch })
+        let full_index = match kind {
+            // A node purges its log only at a snapshot, after each quarter of the kept entries.
+            Kind::Openraft(_, it) | Kind::Openraft09(_, it) => it.kept_entries() * 5 / 4,
+            Kind::RaftRs(_) => COMPACT_ENTRIES,
+            Kind::Groups(_) => 0,
+        };
+        Ok(Self {
+            name,
+            processes,
+            writer,
+            relays,
+            confirmed,
+            index: 0,
+            full_index,
+            _scratch: scratch,
+        })
     }
 
     fn connect(
@@ -61,6 +81,7 @@ impl Cluster {
         kind: Kind,
         relays: Option<&Relays>,
         scratch: Option<&Scratch>,
+        options: &Options,
     ) -> Result<Vec<Process>, String> {
         let (nodes, count) = match kind {
             Kind::Groups(_) => (2, 2),
@@ -78,7 +99,8 @@ impl Cluster {
             let port = relays.map(|_| relay::listen()).transpose().map_err(failed)?;
             let advertised = port.as_ref().map(|(_, address)| format!("http://{address}"));
             let folder = scratch.map(|it| it.path().join(id.to_string()));
-            let start = Start { id, kind, advertised: advertised.clone(), folder };
+            let setup = Setup { folder, has_tls: options.production, has_workers: options.service };
+            let start = Start { id, kind, advertised: advertised.clone(), setup };
             let Url { url } = processes[at].ask("start", start, ANSWER_TIME_MAX)?;
             if let Some((relays, (listener, _))) = relays.zip(port) {
                 address_in(&url).and_then(|node| relays.serve(listener, node)).map_err(failed)?;
@@ -96,6 +118,10 @@ impl Cluster {
     /// Returns whether the nodes have sockets, and count each write to them. raftwire does not count those of forwarded commands.
     pub(super) const fn counts_all_writes(&self) -> bool {
         self.processes.len() > 1 && self.writer == 0
+    }
+
+    pub(super) const fn has_full_logs(&self) -> bool {
+        self.index >= self.full_index
     }
 
     fn ask_all<T: DeserializeOwned>(&mut self, op: &str) -> Result<Vec<T>, String> {
@@ -147,6 +173,7 @@ impl Cluster {
                 let count = applied.count;
                 return Ok(Some(format!("node {id} has applied {count} of {confirmed} values")));
             }
+            self.index = applied.index;
             if applied != *leader.get_or_insert(applied) {
                 let what = "has applied other values than the leader, or in another order";
                 return Ok(Some(format!("node {id} {what}")));

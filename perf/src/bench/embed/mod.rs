@@ -1,24 +1,27 @@
 //! Measures raftwire as the network of other raft libraries, and with many groups.
 
 mod cluster;
+mod freezes;
 mod options;
 pub(super) mod program;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use raftwire_embedded::{Kind, Load, Network, Writes};
+use raftwire_embedded::{Commands, Kind, Load, Network, Writes};
 
 use super::distance::Distance;
 use super::error::BenchError;
+use super::process::Contender;
 use super::report::row::{
     BARE_RAFT, BARE_SOCKET, CPU, CPU_ABOVE_RAFT, FOLLOWER_WRITES, IN_GROUPS, JSON_HTTP,
-    LEADER_WRITES, NO_GROUPS, ONE_GROUP, OPENRAFT, OPENRAFT_09, OURS, PIPELINED, PLAIN_SOCKET,
-    POSTCARD, Part, RAFT_RS, Row, SENT, SHARE_OF_TONIC, TONIC,
+    LEADER_WRITES, MAX, NO_GROUPS, ONE_GROUP, OPENRAFT, OPENRAFT_09, OURS, PACKED, PIPELINED,
+    PLAIN_SOCKET, POSTCARD, Part, RAFT_RS, Row, SENT, SHARE_OF_TONIC, TONIC, UNARY_TONIC,
 };
 use super::report::{About, PartRun, Report};
 use super::scratch::remove_on_signals;
 use super::trial::{Plan, Settings, Trial, run_trials, summarize};
 use cluster::{Cluster, TrialWrites};
+use freezes::without_freeze;
 
 pub(crate) use options::Options;
 
@@ -28,11 +31,17 @@ const FULL: (u32, Duration) = (5, Duration::from_secs(3));
 /// How many appends of the groups are on their way at a time.
 const GROUPS_WINDOW: usize = 256;
 
-const NETWORKS: [(&str, Network); 8] = [
+/// A cluster fills its logs for at most the time of this many trials.
+const FILL_TRIALS_MAX: u32 = 4;
+/// At least this many writers fill the logs.
+const FILL_WINDOW: usize = 64;
+
+const NETWORKS: [(&str, Network); 9] = [
     (OURS, Network::Raftwire),
     (PIPELINED, Network::Pipelined),
     (POSTCARD, Network::Postcard),
     (TONIC, Network::Tonic),
+    (UNARY_TONIC, Network::UnaryTonic),
     (JSON_HTTP, Network::Json),
     (PLAIN_SOCKET, Network::PlainSocket),
     (BARE_SOCKET, Network::BareSocket),
@@ -50,37 +59,17 @@ pub(crate) fn measure(
     let found =
         if options.prost { program::with_prost() } else { program::find(&mut report.notes) };
     let (contender, built) = found.map_err(failed)?;
-    if options.production {
+    let service = options.default_service();
+    if options.production || options.service || service.is_some() {
         remove_on_signals()?;
     }
-    let start = |kinds: &[(&'static str, Kind)]| {
-        let included = kinds.iter().filter(|it| options.includes(it.1));
-        let clusters =
-            included.map(|&(name, kind)| Cluster::start(&contender, name, kind, options));
-        clusters.collect::<Result<Vec<_>, _>>()
-    };
-    let openraft: &dyn Fn(Network) -> Kind = &|it| Kind::Openraft(it, options.commands());
-    let openraft_09: &dyn Fn(Network) -> Kind = &|it| Kind::Openraft09(it, options.commands());
-    for (operation, kind) in
-        [(OPENRAFT, openraft), (OPENRAFT_09, openraft_09), (RAFT_RS, &Kind::RaftRs)]
-    {
-        let mut clusters = start(&NETWORKS.map(|(name, network)| (name, kind(network))))?;
-        for &proposers in &options.proposers {
-            let load = Load { window: proposers.into(), bytes: options.bytes, time: plan.budget };
-            add_rows(
-                &mut clusters,
-                operation,
-                &options.input(proposers),
-                load,
-                plan,
-                distance,
-                report,
-            )?;
-        }
+    for options in service.iter().chain([options]) {
+        measure_commits(&contender, options, plan, report)?;
     }
     let counts = [(OURS, options.groups), (ONE_GROUP, 1), (NO_GROUPS, 0)];
-    let mut pairs = start(&counts.map(|(name, count)| (name, Kind::Groups(count))))?;
-    let load = Load { window: GROUPS_WINDOW, bytes: 256, time: plan.budget };
+    let mut pairs =
+        start(&contender, counts.map(|(name, count)| (name, Kind::Groups(count))), options)?;
+    let load = Load { window: GROUPS_WINDOW, bytes: 256, time: plan.budget, pause: None };
     let input = format!("{} groups", options.groups);
     add_rows(&mut pairs, IN_GROUPS, &input, load, plan, distance, report)?;
 
@@ -91,6 +80,46 @@ pub(crate) fn measure(
     let conditions = conditions.map(|(name, value)| (name.to_owned(), value)).into();
     let contenders = [contender.about].into_iter().chain(others).collect();
     Ok(plan.part_run(Part::Embed, conditions, contenders))
+}
+
+/// Starts the clusters that `options` include.
+fn start(
+    contender: &Contender,
+    kinds: impl IntoIterator<Item = (&'static str, Kind)>,
+    options: &Options,
+) -> Result<Vec<Cluster>, BenchError> {
+    let included = kinds.into_iter().filter(|it| options.includes(it.1));
+    included.map(|(name, kind)| Cluster::start(contender, name, kind, options)).collect()
+}
+
+/// Measures each raft library on each network.
+fn measure_commits(
+    contender: &Contender,
+    options: &Options,
+    plan: Plan,
+    report: &mut Report,
+) -> Result<(), BenchError> {
+    let libraries: [(_, fn(_, _) -> _); 3] = [
+        (OPENRAFT, Kind::Openraft),
+        (OPENRAFT_09, Kind::Openraft09),
+        (RAFT_RS, |network, _| Kind::RaftRs(network)),
+    ];
+    for (operation, kind) in libraries {
+        let commands = options.commands();
+        let mut kinds = NETWORKS.map(|(name, network)| (name, kind(network, commands))).to_vec();
+        if options.adds_packing() && operation != RAFT_RS {
+            let packed = Commands { are_packed: true, ..commands };
+            kinds.insert(1, (PACKED, kind(Network::Raftwire, packed)));
+        }
+        let mut clusters = start(contender, kinds, options)?;
+        for &proposers in options.proposers() {
+            let (window, pause) = (proposers.into(), options.pause());
+            let load = Load { window, bytes: options.bytes, time: plan.budget, pause };
+            let (input, distance) = (options.input(proposers), options.distance());
+            add_rows(&mut clusters, operation, &input, load, plan, distance, report)?;
+        }
+    }
+    Ok(())
 }
 
 /// Measures a load on each cluster. The clusters alternate.
@@ -104,8 +133,7 @@ fn add_rows(
     report: &mut Report,
 ) -> Result<(), BenchError> {
     let count = clusters.len();
-    let mut run = |at: usize, load| {
-        let cluster: &mut Cluster = &mut clusters[at];
+    let run = |cluster: &mut Cluster, load| {
         let (contender, input) = (cluster.name, format!("{operation}, {input}"));
         let failed = |reason| BenchError::Process { name: format!("{contender}, {input}"), reason };
         let (trial, writes) = cluster.run(load).map_err(failed)?;
@@ -114,19 +142,36 @@ fn add_rows(
             None => Ok((trial, writes)),
         }
     };
-    // Warm up, so that buffers and logs reach their usual size.
-    run_trials(count, 1, |at| run(at, Load { time: load.time / 2, ..load }))?;
-    let trials = run_trials(count, plan.repetitions, |at| run(at, load))?;
+    // A growing log or buffer causes page faults, which would be the slowest operations of the first trials.
+    for cluster in &mut *clusters {
+        let (half, end) =
+            (Load { time: load.time / 2, ..load }, Instant::now() + FILL_TRIALS_MAX * load.time);
+        while !cluster.has_full_logs() && Instant::now() < end {
+            run(cluster, Load { window: load.window.max(FILL_WINDOW), ..half })?;
+        }
+        run(cluster, half)?;
+    }
+    let mut repeated = 0;
+    let trial = |at: usize| without_freeze(&mut repeated, || run(&mut clusters[at], load));
+    let trials = run_trials(count, plan.repetitions, trial)?;
+    if repeated > 0 {
+        report.notes.push(format!(
+            "{operation}, {input}: the machine froze, so {repeated} trials were repeated"
+        ));
+    }
     let mut rows = Vec::new();
     for (cluster, trials) in clusters.iter().zip(trials) {
         let (trials, writes): (Vec<_>, Vec<_>) = trials.into_iter().unzip();
         let mut row = Row::new(Part::Embed, operation, input, "loopback", cluster.name);
         summarize(&mut row, &trials);
+        row.set(&MAX, trials.iter().filter_map(|trial| trial.latencies_us.get(3).copied()));
         if cluster.counts_all_writes() {
             set_writes(&mut row, &writes);
         }
-        // The window is always full, so the mean latency is window / rate.
-        let mean_us = |it: &Trial| load.window as f64 * it.seconds * 1e6 / it.operations as f64;
+        // Each writer either pauses or waits, so the mean latency follows from the rate.
+        let pause_us = load.pause.unwrap_or_default().as_secs_f64() * 1e6;
+        let mean_us =
+            |it: &Trial| load.window as f64 * it.seconds * 1e6 / it.operations as f64 - pause_us;
         distance.set_figures(&mut row, &trials, mean_us);
         rows.push(distance.mark(row));
     }

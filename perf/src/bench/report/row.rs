@@ -15,6 +15,7 @@ pub(crate) const BUFFA: &str = "buffa";
 /// The network that an application writes for itself.
 pub(crate) const PLAIN_SOCKET: &str = "plain socket";
 pub(crate) const TONIC: &str = "tonic";
+pub(crate) const UNARY_TONIC: &str = "unary tonic";
 /// The network of openraft's examples.
 pub(crate) const JSON_HTTP: &str = "JSON over HTTP";
 /// The beginning of every etcd's name: `etcd 3.6`, `etcd 3.7`.
@@ -38,6 +39,8 @@ pub(crate) const COMPRESSING: &str = "raftwire, compressing";
 /// The adapter for openraft 0.9 with `with_pipelined_notices`.
 pub(crate) const PIPELINED: &str = "raftwire, pipelined";
 pub(crate) const POSTCARD: &str = "raftwire, postcard";
+/// An adapter for openraft with `set_packing`, beside rivals that do not pack.
+pub(crate) const PACKED: &str = "raftwire, packed";
 /// raftwire while it records the phases of commits.
 pub(crate) const TRACED: &str = "raftwire, traced";
 

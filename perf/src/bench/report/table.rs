@@ -10,11 +10,11 @@ use super::row::{
     DURING_SNAPSHOT, ETCD, FAILED, FIRST_READ, FOLLOWER_FSYNCS, FOLLOWER_MEMORY, FOLLOWER_WRITES,
     GAP, IN_GROUPS, INVALID_SAMPLES, JSON_HTTP, LAST_P50, LAST_RELEASE, LATENCY,
     LEADER_ALLOCATIONS, LEADER_CPU, LEADER_FSYNCS, LEADER_MEMORY, LEADER_SYSCALLS, LEADER_WRITES,
-    MAX, MEMORY, Measure, Metric, OFF_FOLLOWER, OFF_LEADER_WAL, OURS, P50, P99, P999, PHASES,
-    PHASES_MEAN, PLAIN, PLAIN_SOCKET, Part, QUICK_PROTOBUF, QUIET, RATE, RELAYED, RELAYED_PER_BYTE,
-    RESTART, ROUND_TRIPS, Row, SAME_WORK_MEMORY, SENT, SERIAL_CPU, SHARE_OF_TONIC, SLOWEST,
-    SWITCHES, SYSCALLS, THREAD_CPU, THREADS, THROUGHPUT, TIME, TONIC, UPKEEP, WRITTEN, operations,
-    ratio,
+    MAX, MEMORY, Measure, Metric, OFF_FOLLOWER, OFF_LEADER_WAL, OURS, P50, P99, P999, PACKED,
+    PHASES, PHASES_MEAN, PLAIN, PLAIN_SOCKET, Part, QUICK_PROTOBUF, QUIET, RATE, RELAYED,
+    RELAYED_PER_BYTE, RESTART, ROUND_TRIPS, Row, SAME_WORK_MEMORY, SENT, SERIAL_CPU,
+    SHARE_OF_TONIC, SLOWEST, SWITCHES, SYSCALLS, THREAD_CPU, THREADS, THROUGHPUT, TIME, TONIC,
+    UNARY_TONIC, UPKEEP, WRITTEN, operations, ratio,
 };
 
 #[derive(Clone, Debug, Default)]
@@ -207,7 +207,8 @@ fn note(part: Part, operation: &str) -> &'static str {
             "For one append of 256 B and its answer, both processes together. The groups alternate."
         }
         Part::Embed => {
-            "For one value, all three nodes together, with logs in memory. \"bare raft\" has all \
+            "For one value, all three nodes together. The logs are in memory, unless the input \
+             says \"service\" or \"fsync\". \"bare raft\" has all \
              nodes on one thread and no network, so its CPU time is that of the library itself. \
              Above raft: what a network adds to that time. Share: the same, divided by what tonic \
              adds. The goal is a share of at most 0.5. \"bare socket\" shows the least that sockets cost."
@@ -246,8 +247,9 @@ fn note(part: Part, operation: &str) -> &'static str {
 /// Returns raftwire's figures divided by those of the others.
 fn ratios(rows: &[Row]) -> Table {
     let mut groups = Vec::new();
-    for row in rows.iter().filter(|row| row.contender == OURS) {
+    for row in rows.iter().filter(|row| [OURS, PACKED].contains(&row.contender.as_str())) {
         let mut group = Vec::new();
+        let place = row.place() + row.contender.trim_start_matches(OURS);
         for against in [
             ETCD,
             TONIC,
@@ -255,6 +257,7 @@ fn ratios(rows: &[Row]) -> Table {
             QUICK_PROTOBUF,
             BUFFA,
             PLAIN_SOCKET,
+            UNARY_TONIC,
             JSON_HTTP,
             BARE_SOCKET,
             BARE_FSYNC,
@@ -263,7 +266,7 @@ fn ratios(rows: &[Row]) -> Table {
         ] {
             let figures = RATIOS.map(|(_, measure)| ratio(rows, row, measure, against));
             if figures.iter().any(Option::is_some) {
-                let mut cells = vec![row.operation.clone(), row.place(), against.to_owned()];
+                let mut cells = vec![row.operation.clone(), place.clone(), against.to_owned()];
                 cells.extend(figures.map(|ratio| ratio.map_or_else(String::new, figure)));
                 group.push(cells);
             }

@@ -1,0 +1,39 @@
+//! Wakes each writer after a random pause, as if its next request had arrived.
+//!
+//! tokio's timers fire once in a millisecond. They would wake the writers in groups, whose commands share entries by themselves.
+
+use std::collections::BTreeMap;
+use std::sync::{LazyLock, mpsc};
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// How often the thread looks for new writers while others pause. A wake-up for each of them would cost more.
+const STEP: Duration = Duration::from_micros(200);
+
+type Wake = Box<dyn FnOnce() + Send>;
+
+static PAUSING: LazyLock<mpsc::Sender<(Instant, Wake)>> = LazyLock::new(|| {
+    let (sender, writers) = mpsc::channel();
+    thread::spawn(move || wake_in_time(&writers));
+    sender
+});
+
+/// Calls `wake` on another thread, after a time between zero and twice `mean`.
+pub(super) fn after_pause(mean: Duration, wake: impl FnOnce() + Send + 'static) {
+    drop(PAUSING.send((Instant::now() + mean.mul_f64(2.0 * fastrand::f64()), Box::new(wake))));
+}
+
+fn wake_in_time(writers: &mpsc::Receiver<(Instant, Wake)>) {
+    // The numbers keep apart two writers that are due at the same time.
+    let (mut due, mut numbers) = (BTreeMap::new(), 0_u64..);
+    loop {
+        let first = due.is_empty().then(|| writers.recv().ok()).flatten();
+        let new = first.into_iter().chain(writers.try_iter()).zip(&mut numbers);
+        due.extend(new.map(|((time, wake), number)| ((time, number), wake)));
+        let Some(next) = due.first_entry() else { return };
+        match next.key().0.checked_duration_since(Instant::now()) {
+            Some(left) => thread::sleep(left.min(STEP)),
+            None => next.remove()(),
+        }
+    }
+}
