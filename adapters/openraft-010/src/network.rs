@@ -118,10 +118,23 @@ fn follow_addresses<C: RaftTypes, S: RaftStateMachine<C>>(
             while !is_current(&link, &metrics.borrow_watched()) {
                 metrics.changed().await.ok()?;
             }
-            let membership = server.borrow_watched().membership_config.clone();
+            let (vote, membership) = {
+                let now = server.borrow_watched();
+                (now.vote.clone(), now.membership_config.clone())
+            };
             link.learn(&release::members::<C>(&membership), membership.log_id().clone());
+            // These metrics also have the time of the leader's last contact, so they change with each append.
+            let changed = async {
+                loop {
+                    server.changed().await.ok()?;
+                    let now = server.borrow_watched();
+                    if now.vote != vote || !Arc::ptr_eq(&now.membership_config, &membership) {
+                        return Some(());
+                    }
+                }
+            };
             tokio::select! {
-                changed = server.changed() => changed.ok()?,
+                changed = changed => changed?,
                 () = link.new_leader() => {}
             }
         }

@@ -93,6 +93,11 @@ impl<C: RaftTypes<Responder = OneshotResponder<C>>> Local<Nine<C>, C::R> for Own
         })
     }
 
+    fn stored(&self) -> BoxFuture<'_, ()> {
+        // Raft takes this request from the same queue as the writes, and only after their syncs.
+        Box::pin(async move { drop(self.raft.with_raft_state(|_| ()).await) })
+    }
+
     fn read(&self) -> BoxFuture<'_, Result<Option<LogId<C::NodeId>>, BoxError>> {
         Box::pin(async move {
             let begun_before = self.rounds_begun.load(SeqCst);

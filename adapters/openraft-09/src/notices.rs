@@ -21,9 +21,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
-/// A notice waits only if a call that began within this time has succeeded. It is less with a short `heartbeat_interval`.
-/// With pipelined notices, the limit is the whole `heartbeat_interval`.
-const ANSWER_AGE_MAX: Duration = Duration::from_millis(2);
+/// A notice waits only if a call that began within this many of its delays has succeeded. The time is less with a short
+/// `heartbeat_interval`. With pipelined notices, the limit is the whole `heartbeat_interval`.
+const ANSWER_AGE_DELAYS: u32 = 2;
 
 /// The notices to one node.
 #[derive(Debug)]
@@ -79,6 +79,10 @@ impl<C: RaftTypes> Notices<C> {
     /// Records that the node has accepted all of `request`.
     pub(crate) fn accepted(&mut self, request: AppendEntriesRequest<C>, began: Instant) {
         let AppendEntriesRequest { vote, prev_log_id, entries, leader_commit: commit } = request;
+        // A pipelined notice holds up no append, so a longer delay would gain little.
+        if !entries.is_empty() && !self.is_pipelined {
+            self.pace.answered(began.elapsed());
+        }
         let last = entries.last().map(|entry| entry.log_id.clone()).or(prev_log_id);
         self.accepted = Some(Accepted { began, vote, last, commit });
     }
@@ -96,7 +100,7 @@ impl<C: RaftTypes> Notices<C> {
         let due = if is_notice { self.pace.notice(now) } else { None };
         let age_max = match due {
             _ if self.is_pipelined => within,
-            Some(_) => ANSWER_AGE_MAX.min(within / 16),
+            Some(_) => (ANSWER_AGE_DELAYS * self.pace.delay()).min(within / 8),
             None => return None,
         };
         if (&request.vote, &request.prev_log_id) != (&accepted.vote, &accepted.last)

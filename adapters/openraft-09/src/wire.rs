@@ -36,6 +36,8 @@ impl<C: RaftTypes> Release for Nine<C> {
     type Vote = Vote<C::NodeId>;
     type LogId = LogId<C::NodeId>;
 
+    const SYNCS_EACH_ENTRY: bool = true;
+
     raftwire_openraft_core::define_entries!();
 
     fn split_vote(Vote { leader_id, committed }: &Self::Vote) -> (Leader<'_, C::NodeId>, bool) {

@@ -5,6 +5,7 @@
 #[cfg(target_os = "linux")]
 mod distant_snapshots;
 mod forwarding;
+mod group_commit;
 mod node;
 mod notices;
 mod pipelined_notices;

@@ -6,8 +6,9 @@
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a notice may wait.
+/// How long a notice may wait, unless appends are [slow](Pace::answered).
 pub const NOTICE_DELAY: Duration = Duration::from_millis(1);
+const NOTICE_DELAY_MAX: Duration = Duration::from_millis(4);
 
 /// Waiting counts as useful once an append has replaced this many notices in a row.
 const PAID_OFF: u32 = 2;
@@ -18,6 +19,7 @@ const QUICK_NEEDED_MAX: u32 = 64;
 /// How quickly appends follow the notices to one node.
 #[derive(Debug)]
 pub struct Pace {
+    delay: Duration,
     /// When the delay of the first notice after the last append ends.
     due: Option<Instant>,
     /// How many notices in a row were followed by an append within their delay.
@@ -28,15 +30,26 @@ pub struct Pace {
 
 impl Default for Pace {
     fn default() -> Self {
-        Self { due: None, quick: 0, quick_needed: 1 }
+        Self { delay: NOTICE_DELAY, due: None, quick: 0, quick_needed: 1 }
     }
 }
 
 impl Pace {
     /// Records a notice. Returns until when it should wait, or `None` if it should leave at once.
     pub fn notice(&mut self, now: Instant) -> Option<Instant> {
-        let due = *self.due.get_or_insert_with(|| now + NOTICE_DELAY);
+        let due = *self.due.get_or_insert_with(|| now + self.delay);
         (self.quick >= self.quick_needed && now < due).then_some(due)
+    }
+
+    pub const fn delay(&self) -> Duration {
+        self.delay
+    }
+
+    /// Lets notices wait as long as the last append has taken, within the limits.
+    ///
+    /// That time includes the follower's sync. A leader that syncs before it sends needs about as long for the next append.
+    pub fn answered(&mut self, took: Duration) {
+        self.delay = took.clamp(NOTICE_DELAY, NOTICE_DELAY_MAX);
     }
 
     /// Records an append with entries.

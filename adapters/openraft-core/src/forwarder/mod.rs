@@ -6,9 +6,11 @@
 //! A remote call allocates, so the leader passes its own commands directly to its raft. If that is not possible, the leader
 //! calls itself like any other node. So a command has the same limits and errors on all nodes.
 //!
-//! If other writes are in progress, a new write joins a batch in the [`queue`].
+//! If other writes are in progress, a new write joins a batch in the [`queue`]. With packing, batches also [gather](gathering)
+//! while raft syncs its log.
 
 mod batch_call;
+mod gathering;
 mod packing;
 mod parts;
 mod queue;
@@ -24,6 +26,7 @@ use crate::wire::forwarded::{Answer, READ, REST, ReadMark, WRITE, WRITES};
 use crate::wire::id::member;
 use crate::wire::release::Release;
 use bytes::{Bytes, BytesMut};
+use gathering::Share;
 use parts::Parts;
 use queue::{Checked, Reply, Waiting};
 use raftwire::MemberId;
@@ -66,6 +69,11 @@ pub trait Local<R: Release, T>: Send + Sync {
         commands: Vec<R::Command>,
         answer: Answers<'a, R::LogId, T>,
     ) -> BoxFuture<'a, ()>;
+
+    /// Waits until the raft has stored or refused all earlier writes, or has stopped. Only called if it [syncs each entry](Release::SYNCS_EACH_ENTRY).
+    fn stored(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
 
     /// Confirms the leadership. Returns the last entry that a node must apply before it reads.
     fn read(&self) -> BoxFuture<'_, Result<Option<R::LogId>, BoxError>>;
@@ -113,6 +121,8 @@ struct Shared<R: Release, T> {
     was_leading: AtomicBool,
     /// The writes that wait for a batch. The channel is unbounded, because its receiver empties it without waiting for raft.
     queue: mpsc::UnboundedSender<Waiting<R, T>>,
+    /// The batches that wait until raft has stored the last pack. They would otherwise wait in raft's own unbounded queue.
+    gathering: mpsc::UnboundedSender<Share<R, T>>,
     /// The block into which small commands for another node are copied.
     outbox: Mutex<BytesMut>,
     /// Until this time, no batch is sent to another node.
@@ -143,6 +153,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
     /// From now on the group also takes the requests of other nodes.
     pub fn new(link: Arc<Link<R>>, local: Arc<dyn Local<R, T>>, responses: Coder<T>) -> Self {
         let (queue, waiting) = mpsc::unbounded_channel();
+        let (gathering, shares) = mpsc::unbounded_channel();
         let shared = Arc::new(Shared {
             link,
             local,
@@ -151,6 +162,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
             writing: AtomicUsize::new(0),
             was_leading: AtomicBool::new(false),
             queue,
+            gathering,
             outbox: Mutex::default(),
             singly_until: Mutex::default(),
             parts: Parts::default(),
@@ -161,6 +173,9 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
             early.restart.last_log_id(&*early.local).await;
         });
         host.runtime.spawn(queue::run(Arc::downgrade(&shared), waiting));
+        if R::SYNCS_EACH_ENTRY {
+            host.runtime.spawn(gathering::run(Arc::downgrade(&shared), shares));
+        }
         if let Some(group) = host.groups.all().get_mut(group) {
             group.forwarded = Some(shared.clone());
         }

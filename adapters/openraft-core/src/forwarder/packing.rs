@@ -12,7 +12,8 @@ const PACKED_BYTES_MAX: usize = PACK_BYTES_MAX / 8;
 
 /// How commands of type `C` share one entry, and how their responses of type `T` are told apart.
 ///
-/// openraft's work for an entry hardly depends on its size. So with many writers of small commands, packing saves most of it.
+/// openraft's work for an entry hardly depends on its size, and openraft 0.9 syncs its log once for each entry.
+/// So with many writers of small commands, packing saves most of that work.
 /// Give your command a variant that holds a list of commands, and let the state machine apply them in their order:
 ///
 /// ```
@@ -74,6 +75,19 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
         answer: Answers<'_, R::LogId, T>,
     ) {
         let packing = *super::lock(&self.packing);
+        if R::SYNCS_EACH_ENTRY && packing.is_some() {
+            self.write_gathered(commands, answer).await;
+        } else {
+            self.write_now(packing, commands, answer).await;
+        }
+    }
+
+    pub(super) async fn write_now(
+        &self,
+        packing: Option<Packing<R::Command, T>>,
+        commands: Vec<(R::Command, usize)>,
+        answer: Answers<'_, R::LogId, T>,
+    ) {
         let Some(packing) = packing else {
             return self
                 .local

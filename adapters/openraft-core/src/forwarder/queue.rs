@@ -1,6 +1,6 @@
 //! Gathers the writes that begin together into batches. A batch has one timer, and one look-up of the leader.
 //!
-//! No write waits for a later one, or for the answer to an earlier one. A batch makes only one attempt. If the leader has
+//! No write waits here for a later one, or for the answer to an earlier one. A batch makes only one attempt. If the leader has
 //! refused a command, the caller retries it as a single write.
 
 use super::{Forwarder, NotWritten, Shared, lock};

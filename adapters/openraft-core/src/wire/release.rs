@@ -47,6 +47,9 @@ pub trait Release: 'static {
     /// Whether `Data` is more than a command.
     const HAS_OWN_ENTRIES: bool = false;
 
+    /// Whether the leader syncs its log for each entry, and takes no other write meanwhile. openraft 0.10 gathers writes itself.
+    const SYNCS_EACH_ENTRY: bool = false;
+
     /// The format of the application's own membership. Such a membership is sent whole.
     const OWN_MEMBERSHIP: Option<Coder<Self::Membership>> = None;
 

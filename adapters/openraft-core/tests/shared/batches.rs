@@ -17,9 +17,10 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 
-const PACKING: Packing<Command, Option<String>> = Packing::new(Command::Many, |response, _| {
-    response.unwrap().split(',').map(|it| it.strip_prefix('=').map(str::to_owned)).collect()
-});
+pub(crate) const PACKING: Packing<Command, Option<String>> =
+    Packing::new(Command::Many, |response, _| {
+        response.unwrap().split(',').map(|it| it.strip_prefix('=').map(str::to_owned)).collect()
+    });
 
 /// The index of the entry, and the previous value.
 type Written = Result<(u64, Option<String>), Error>;

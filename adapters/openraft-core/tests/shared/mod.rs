@@ -1,7 +1,7 @@
 //! The tests that both adapters pass. Each adapter includes this module, and brings `adapter`, `store` and `Types`.
 
 mod allocations;
-mod batches;
+pub(crate) mod batches;
 mod calls;
 pub(crate) mod cluster;
 mod comebacks;

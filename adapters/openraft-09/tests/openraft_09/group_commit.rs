@@ -1,0 +1,199 @@
+//! Packing on a log that syncs. The clock is paused, and its timers have steps of a millisecond.
+
+use crate::shared::batches::PACKING;
+use crate::shared::cluster::{MINUTE, Node, WAIT, put};
+use crate::shared::simulated::{MS, distant, host};
+use crate::store::Store;
+use crate::{Log, Raft, Types};
+use openraft::storage::{LogFlushed, RaftLogStorage};
+use openraft::{Config, Entry, LogId, LogState, RaftLogReader, StorageError, Vote};
+use raftwire::transport::{QueueLimits, StreamKind};
+use raftwire_openraft_09::{ErrorKind, GroupId, Serde, member_of};
+use raftwire_testkit::links::Links;
+use std::fmt::Debug;
+use std::ops::RangeBounds;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+type Stored<T> = Result<T, StorageError<u64>>;
+
+/// A log whose appends take this time.
+struct Synced(Log, Duration);
+
+impl RaftLogReader<Types> for Synced {
+    async fn try_get_log_entries<R>(&mut self, range: R) -> Stored<Vec<Entry<Types>>>
+    where
+        R: RangeBounds<u64> + Clone + Debug + Send,
+    {
+        self.0.try_get_log_entries(range).await
+    }
+}
+
+impl RaftLogStorage<Types> for Synced {
+    type LogReader = Log;
+
+    async fn append<I>(&mut self, entries: I, callback: LogFlushed<Types>) -> Stored<()>
+    where
+        I: IntoIterator<Item = Entry<Types>, IntoIter: Send> + Send,
+    {
+        sleep(self.1).await;
+        self.0.append(entries, callback).await
+    }
+
+    async fn get_log_state(&mut self) -> Stored<LogState<Types>> {
+        self.0.get_log_state().await
+    }
+
+    async fn get_log_reader(&mut self) -> Log {
+        self.0.clone()
+    }
+
+    async fn save_vote(&mut self, vote: &Vote<u64>) -> Stored<()> {
+        self.0.save_vote(vote).await
+    }
+
+    async fn read_vote(&mut self) -> Stored<Option<Vote<u64>>> {
+        self.0.read_vote().await
+    }
+
+    async fn truncate(&mut self, first: LogId<u64>) -> Stored<()> {
+        self.0.truncate(first).await
+    }
+
+    async fn purge(&mut self, last: LogId<u64>) -> Stored<()> {
+        self.0.purge(last).await
+    }
+}
+
+/// Starts three nodes that hold an election only when they are told to. The first one leads.
+async fn three(links: &Links, sync: Duration, is_packed: bool) -> Vec<Node> {
+    let config = Config {
+        heartbeat_interval: 500,
+        election_timeout_min: 1000,
+        election_timeout_max: 1001,
+        enable_elect: false,
+        ..Config::default()
+    };
+    let mut nodes = Vec::new();
+    for id in 1..=3 {
+        let host = host(links, id, QueueLimits::default());
+        let network = host.network_with(GroupId(0), Serde);
+        let (log, store, config) = (Log::new(), Store::default(), Arc::new(config.clone()));
+        let raft = Raft::new(id, config, network.clone(), Synced(log.clone(), sync), store.clone());
+        let raft = raft.await.unwrap();
+        network.serve(&raft);
+        let forwarder = network.forwarder(&raft, Serde).with_timeout(10 * MINUTE);
+        forwarder.set_packing(is_packed.then_some(PACKING));
+        nodes.push(Node { id, host, raft, network, log, store, forwarder });
+    }
+    nodes[0].found_up_to(3).await;
+    nodes
+}
+
+/// Returns the mean latency of writers that each pause at random before each of their writes.
+async fn latency(node: &Node, writers: u32, pause_max: Duration) -> Duration {
+    let (writes, mut tasks) = ((256 / writers).max(2), JoinSet::new());
+    for writer in 0..writers {
+        let (forwarder, mut rng) =
+            (node.forwarder.clone(), fastrand::Rng::with_seed(writer.into()));
+        tasks.spawn(async move {
+            let mut waited = Duration::ZERO;
+            for _ in 0..writes {
+                sleep(pause_max.mul_f64(rng.f64())).await;
+                let began = Instant::now();
+                forwarder.write(put("key", "value")).await.unwrap();
+                waited += began.elapsed();
+            }
+            waited
+        });
+    }
+    tasks.join_all().await.into_iter().sum::<Duration>() / (writers * writes)
+}
+
+/// Returns the latency without packing, and with it.
+async fn compare(at: usize, writers: u32, sync_ms: u32, round_trip_ms: u32) -> [Duration; 2] {
+    let mut latencies = [Duration::ZERO; 2];
+    for (is_packed, found) in [false, true].into_iter().zip(&mut latencies) {
+        let links = distant(round_trip_ms * MS);
+        let nodes = three(&links, sync_ms * MS, is_packed).await;
+        *found = latency(&nodes[at], writers, 14 * sync_ms * MS).await;
+        for node in nodes {
+            node.raft.shutdown().await.unwrap();
+            node.host.stop().await;
+        }
+    }
+    latencies
+}
+
+#[tokio::test(start_paused = true)]
+async fn packing_is_never_slower_at_any_load_or_distance() {
+    for (sync_ms, round_trip_ms) in [(1, 2), (1, 40), (10, 2), (10, 40)] {
+        for (at, writers) in [(0, 1), (0, 4), (1, 4), (0, 32), (1, 32), (0, 512)] {
+            let [single, packed] = compare(at, writers, sync_ms, round_trip_ms).await;
+            let load = format!("{writers} writers at {at}, sync {sync_ms}, trip {round_trip_ms}");
+            println!("{load}: {single:?}, packed {packed:?}");
+            // Where the disk is mostly idle, chance decides which append a write just misses.
+            assert!(packed <= single + single / 20, "{load}: {packed:?} against {single:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn writers_that_do_not_move_in_step_share_their_syncs() {
+    for at in [0, 1] {
+        let [single, packed] = compare(at, 64, 10, 2).await;
+        assert!(packed * 6 < single, "at {at}: {packed:?} against {single:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn packs_that_never_commit_hold_up_no_write_under_the_next_leader() {
+    let links = distant(2 * MS);
+    let (nodes, mut hanging) = (three(&links, 10 * MS, true).await, JoinSet::new());
+    [2, 3].into_iter().for_each(|follower| links.hold(1, follower));
+    for _ in 0..50 {
+        let forwarder = nodes[0].forwarder.clone();
+        hanging.spawn(async move { forwarder.write(put("old", "1")).await });
+        sleep(2 * MS).await;
+    }
+    // The followers give no vote until the leader's lease has ended.
+    sleep(3000 * MS).await;
+    nodes[1].raft.trigger().elect().await.unwrap();
+    nodes[1].raft.wait(WAIT).current_leader(2, "an election").await.unwrap();
+    [2, 3].into_iter().for_each(|follower| links.release(1, follower));
+    nodes[0].raft.wait(WAIT).current_leader(2, "the new leader").await.unwrap();
+    assert!(latency(&nodes[0], 64, 20 * MS).await < 200 * MS);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_times_out_behind_a_sync_never_reaches_the_log() {
+    let links = distant(2 * MS);
+    let nodes = three(&links, 100 * MS, true).await;
+    let write = async |key, delay_ms: u32, timeout_ms: u32| {
+        sleep(delay_ms * MS).await;
+        let (began, forwarder) = (Instant::now(), nodes[0].forwarder.clone());
+        let written = forwarder.with_timeout(timeout_ms * MS).write(put(key, "1")).await;
+        written.map(drop).map_err(|error| (error.kind(), began.elapsed()))
+    };
+    let results = tokio::join!(
+        write("a", 0, 5000),
+        write("b", 5, 5000),
+        write("late", 10, 30),
+        write("c", 15, 5000)
+    );
+    assert_eq!(results, (Ok(()), Ok(()), Err((ErrorKind::Timeout, 30 * MS)), Ok(())));
+    assert!(nodes[0].pairs().keys().eq(["a", "b", "c"]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn appends_replace_the_notices_although_the_leader_syncs_first() {
+    let links = distant(2 * MS);
+    let nodes = three(&links, 2 * MS, false).await;
+    let peer = || nodes[0].host.transport().peer(member_of(&2)).unwrap();
+    let before = peer().stream(StreamKind::Message).written_messages;
+    nodes[0].write_time(1, 100).await;
+    let notices = peer().stream(StreamKind::Message).written_messages - before;
+    assert!(notices < 10, "{notices} notices");
+}

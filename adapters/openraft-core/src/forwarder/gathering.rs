@@ -1,0 +1,95 @@
+//! Gathers commands while the leader's raft syncs earlier ones, so that the next sync covers them all.
+//!
+//! openraft 0.9 syncs its log once for each entry, and takes no other write meanwhile. A command that arrives during a
+//! sync would wait in raft's queue. It waits here instead, and shares an entry with the others that wait.
+//!
+//! The next pack leaves as soon as raft has *stored* the last one, without waiting for its commit. So no command reaches
+//! the disk later than it would alone, and the packs in flight are as many as the disk can sync in a round trip.
+//! A pack that never commits holds up no other.
+
+use super::queue::poll_cancelled;
+use super::{ABANDONED, Answers, NotWritten, Packing, Shared, Written, lock};
+use crate::wire::release::Release;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use std::future::poll_fn;
+use std::panic::AssertUnwindSafe;
+use std::sync::{Mutex, Weak};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::unconstrained;
+
+/// The checked commands of a batch from this or another node, each with its encoded length.
+pub(super) struct Share<R: Release, T> {
+    commands: Vec<(R::Command, usize)>,
+    /// Takes one result for each command.
+    results: oneshot::Sender<Vec<Written<R::LogId, T>>>,
+}
+
+impl<R: Release, T: Send + 'static> Shared<R, T> {
+    /// Writes the commands with the next packs, and answers them in their order.
+    pub(super) async fn write_gathered(
+        &self,
+        commands: Vec<(R::Command, usize)>,
+        answer: Answers<'_, R::LogId, T>,
+    ) {
+        let (count, (results, written)) = (commands.len(), oneshot::channel());
+        drop(self.gathering.send(Share { commands, results }));
+        match written.await {
+            Ok(all) => all.into_iter().for_each(answer),
+            Err(_) => {
+                (0..count).for_each(|_| answer(Err(NotWritten::Unknown(ABANDONED.to_owned()))))
+            }
+        }
+    }
+
+    /// Packs the commands of all shares together. Ends early once nobody waits for a result.
+    async fn write_shares(
+        &self,
+        packing: Option<Packing<R::Command, T>>,
+        shares: Vec<Share<R, T>>,
+    ) {
+        let mut counts = Vec::from_iter(shares.iter().map(|it| it.commands.len())).into_iter();
+        let (commands, senders): (Vec<_>, Vec<_>) =
+            shares.into_iter().map(|it| (it.commands, it.results)).unzip();
+        let (senders, mut results) = (Mutex::new(senders.into_iter()), Vec::new());
+        let mut answer = |written| {
+            results.push(written);
+            if counts.as_slice().first() == Some(&results.len())
+                && let Some((sender, _)) = lock(&senders).next().zip(counts.next())
+            {
+                drop(sender.send(std::mem::take(&mut results)));
+            }
+        };
+        let commands = commands.into_iter().flatten().collect();
+        tokio::select! {
+            biased;
+            () = self.write_now(packing, commands, &mut answer) => {}
+            () = poll_fn(|cx| poll_cancelled(lock(&senders).as_mut_slice(), cx)) => {}
+        }
+    }
+}
+
+/// Passes the shares on to raft, whenever it has stored the earlier ones. Ends when the forwarder is dropped.
+pub(super) async fn run<R: Release, T: Send + 'static>(
+    shared: Weak<Shared<R, T>>,
+    mut queue: mpsc::UnboundedReceiver<Share<R, T>>,
+) {
+    let (mut running, mut storing) = (FuturesUnordered::new(), FuturesUnordered::new());
+    loop {
+        let mut shares = Vec::new();
+        tokio::select! {
+            // The commands of a round must reach raft before the question whether it has stored them.
+            biased;
+            Some(_) = running.next() => continue,
+            Some(()) = storing.next() => continue,
+            _ = queue.recv_many(&mut shares, usize::MAX), if storing.is_empty() => {}
+        }
+        let Some(shared) = shared.upgrade() else { return };
+        shares.retain(|it| !it.results.is_closed());
+        let (local, packing) = (shared.local.clone(), *lock(&shared.packing));
+        let write = async move { shared.write_shares(packing, shares).await };
+        // A panic in the application's `Packing` fails only this round.
+        running.push(AssertUnwindSafe(unconstrained(write)).catch_unwind());
+        storing.push(async move { local.stored().await });
+    }
+}
