@@ -220,14 +220,14 @@ fn start(
     let member = Member::new(server, config.service.clone(), &config.host);
     let (world, health) = (config.world.clone(), Health::new(watch.clone()));
     let Config { mends: gives_copies, has_strict_renewals, .. } = *config;
-    let (is_suspect, is_unverified) = (member.store().is_suspect(), !member.store().is_verified());
+    let (is_suspect, is_verified) = (member.store().is_suspect(), member.store().is_verified());
     let member = Member {
         world,
         health,
         gives_copies,
         has_strict_renewals,
         is_suspect,
-        is_unverified,
+        is_verified,
         ..member
     };
     if is_suspect {

@@ -56,6 +56,8 @@ pub struct Applier {
     pub(crate) compacting: Notify,
     /// Set while the member fetches a copy of the database. The copy needs the later log entries.
     pub(crate) keeps_log: AtomicBool,
+    /// Set whenever a follower needs a snapshot.
+    pub(crate) is_snapshot_needed: AtomicBool,
     /// The size of the file at the last commit. The member's thread must not wait for the store's lock to learn it.
     file_bytes: AtomicU64,
     /// The times of leases count from this moment.
@@ -117,6 +119,7 @@ impl Applier {
             compacting: Notify::new(),
             file_bytes: AtomicU64::new(0),
             keeps_log: AtomicBool::new(false),
+            is_snapshot_needed: AtomicBool::new(false),
             started,
             commit_seconds,
             compaction_times: CompactionTimes::new(),
@@ -320,6 +323,7 @@ impl StateMachine for Applier {
     }
 
     fn snapshot(&self) -> Frozen {
+        self.is_snapshot_needed.store(true, Ordering::Relaxed);
         self.store().freeze()
     }
 

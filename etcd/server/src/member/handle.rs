@@ -46,8 +46,8 @@ pub(crate) struct Member {
     pub(crate) has_strict_renewals: bool,
     /// Whether the member has started with a damaged database, only to vote.
     pub(crate) is_suspect: bool,
-    /// Whether the database had no valid checksums at the start.
-    pub(crate) is_unverified: bool,
+    /// Whether the database had valid checksums at the start.
+    pub(crate) is_verified: bool,
     /// The token with which this member asks for a copy.
     pub(crate) copy_token: watch::Sender<Option<String>>,
     pub(crate) times: Times,
@@ -73,7 +73,7 @@ impl Member {
             gives_copies: false,
             has_strict_renewals: false,
             is_suspect: false,
-            is_unverified: false,
+            is_verified: false,
             copy_token: watch::Sender::new(None),
             times: Times::new(),
             is_checkpointing: watch::Sender::new(false),

@@ -30,9 +30,9 @@ pub(crate) struct Vitals {
     /// Whether the disk has stalled recently. A faulty disk looks healthy between two operations.
     #[prost(bool, tag = "4")]
     pub(crate) has_stalled: bool,
-    /// Whether the member's database had no checksums at its start. Its history may then be wrong unnoticed.
+    /// Whether the member's database had valid checksums at its start. Without them, its history may be wrong unnoticed.
     #[prost(bool, tag = "5")]
-    pub(crate) is_unverified: bool,
+    pub(crate) is_verified: bool,
 }
 
 /// What another member has said about its health.
@@ -52,7 +52,7 @@ impl Vitals {
             sync_us: disk.syncs().and_then(|it| it.high_estimate().as_micros().try_into().ok()),
             gives_copies: member.gives_copies,
             has_stalled: disk.has_stalled_lately(),
-            is_unverified: member.is_unverified,
+            is_verified: member.is_verified,
         }
     }
 }

@@ -179,8 +179,8 @@ impl Maintenance {
         caller: &Caller,
         _: SnapshotRequest,
     ) -> Result<impl Stream<Item = Result<SnapshotResponse, Error>> + use<>, Error> {
-        self.member.check_sound()?;
         defragment::await_end(&self.defragmenting).await;
+        self.member.check_sound()?;
         let end = self.member.server.node.forced_end();
         self.await_early_commits().await;
         if end.is_some_and(|end| end.index > self.member.status().commit) {

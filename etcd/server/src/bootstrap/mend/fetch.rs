@@ -73,8 +73,8 @@ impl Fetcher<'_> {
         // The next attempt should not depend on the same member.
         let mut sources: Vec<_> = peers.urls.iter().collect();
         fastrand::shuffle(&mut sources);
-        let unverified = peers.with_vitals(|it| it.is_unverified).await;
-        sources.sort_by_key(|(id, _)| unverified.contains(id));
+        let verified = peers.with_vitals(|it| it.is_verified).await;
+        sources.sort_by_key(|(id, _)| !verified.contains(id));
         let mut refusals = Vec::new();
         for (&id, urls) in sources {
             match self.request.begin(self.client, urls).await {
@@ -88,9 +88,7 @@ impl Fetcher<'_> {
                     );
                     received?;
                     let is_suspect = self.member.is_some_and(|it| it.is_suspect);
-                    hashes
-                        .running
-                        .extend(own.filter(|_| !(is_suspect && unverified.contains(&id))));
+                    hashes.running.extend(own.filter(|_| !is_suspect || verified.contains(&id)));
                     return self.check(&copy, &hashes).map(|()| copy);
                 }
                 Err(error) => refusals.push(format!("{id}: {error}")),

@@ -48,7 +48,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(600);
 const FILE_PERIOD: Duration = Duration::from_secs(10);
 /// How long the member waits for a healthy majority after a transfer. The log grows meanwhile.
 const COPY_AGE_MAX: Duration = Duration::from_secs(30);
-/// How long a damaged leader waits for a healthy member to catch up from the entries that the leader has at hand.
+/// How long a damaged leader waits for any healthy member to catch up, after one has needed a snapshot.
 const CATCH_UP_TIME: Duration = Duration::from_secs(5);
 /// The disk space that must stay free during a transfer, so that the log can create its next segment.
 const SPARE_BYTES: u64 = 2 * SEGMENT_BYTES;
@@ -127,13 +127,17 @@ pub(super) async fn await_copy(config: &Config, assembly: &Assembly) -> Staged {
 pub(super) async fn await_restart(assembly: &Assembly) -> &'static str {
     let Assembly { member, others, .. } = assembly;
     member.health.damaged().await;
+    let flag = &member.server.node.machine().is_snapshot_needed;
+    let needs_snapshot = || flag.swap(false, Ordering::Relaxed);
+    // Forget the snapshots from before the damage.
+    needs_snapshot();
     loop {
         sleep(PAUSE).await;
         if member.is_suspect {
             if !member.store().is_suspect() {
                 return "a leader's snapshot has replaced its damaged database";
             }
-        } else if leads(member) {
+        } else if needs_snapshot() {
             let (reports, _) = others.reports_of_voters().await;
             let healthy =
                 Vec::from_iter(reports.iter().filter(|it| it.1.may_be_well()).map(|it| it.0));
@@ -298,7 +302,7 @@ async fn fetch_while_stopped(
     let (owner, commit) = (log.owner, log.commit);
     let fetcher = Fetcher { config, owner, commit, client, request, member: None };
     if can_vote {
-        // Even a member that must not mend itself shall vote, unless a healthy quorum runs without it.
+        // Even a member that must not mend itself shall vote if the others lack a quorum, or one of them is sick.
         let peers = fetcher.find_peers(&known).await?;
         if allowed.is_err() && !peers.with_vitals(|it| !it.is_well).await.is_empty() {
             return Err(MendError::NoMajority);
