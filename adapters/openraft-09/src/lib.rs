@@ -68,7 +68,7 @@
 //!
 //! # Commits on followers
 //!
-//! While writes follow each other quickly, the new commit index waits up to 2 ms for the next append. openraft counts that call
+//! While writes follow each other quickly, the new commit index waits up to 4 ms for the next append. openraft counts that call
 //! as answered. So its metric `millis_since_quorum_ack` may be up to 2 ms too low. Linearizable reads do not depend on it.
 //!
 //! On a slow link, a write waits one round trip for the previous commit notice.

@@ -21,9 +21,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
-/// A notice waits only if a call that began within this many of its delays has succeeded. The time is less with a short
-/// `heartbeat_interval`. With pipelined notices, the limit is the whole `heartbeat_interval`.
-const ANSWER_AGE_DELAYS: u32 = 2;
+/// A notice waits only if a call that began within this time has succeeded. It is less with a short `heartbeat_interval`.
+/// With pipelined notices, the limit is the whole `heartbeat_interval`. Applications shorten their leases by this time, so it must not grow.
+const ANSWER_AGE_MAX: Duration = Duration::from_millis(2);
 
 /// The notices to one node.
 #[derive(Debug)]
@@ -100,7 +100,7 @@ impl<C: RaftTypes> Notices<C> {
         let due = if is_notice { self.pace.notice(now) } else { None };
         let age_max = match due {
             _ if self.is_pipelined => within,
-            Some(_) => (ANSWER_AGE_DELAYS * self.pace.delay()).min(within / 8),
+            Some(_) => ANSWER_AGE_MAX.min(within / 16),
             None => return None,
         };
         if (&request.vote, &request.prev_log_id) != (&accepted.vote, &accepted.last)

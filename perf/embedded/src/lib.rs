@@ -75,12 +75,18 @@ pub struct Commands {
     pub are_packed: bool,
     /// Whether the loads run at a follower.
     pub are_forwarded: bool,
+    /// Whether the load is that of a service. Its logs are short, so that they fill soon although each entry is synced.
+    pub is_service: bool,
 }
 
 impl Commands {
     /// Returns how many applied entries a node keeps.
     pub fn kept_entries(self) -> u64 {
-        let entries_max = if self.are_packed { 1000 } else { 20_000 };
+        let entries_max = match (self.is_service, self.are_packed) {
+            (true, _) => 4000,
+            (false, true) => 1000,
+            (false, false) => 20_000,
+        };
         ((256 << 20) / u64::from(self.value_bytes.max(1))).min(entries_max)
     }
 }

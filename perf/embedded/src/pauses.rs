@@ -3,12 +3,18 @@
 //! tokio's timers fire once in a millisecond. They would wake the writers in groups, whose commands share entries by themselves.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{LazyLock, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rustix::time::{ClockId, clock_gettime};
+
 /// How often the thread looks for new writers while others pause. A wake-up for each of them would cost more.
 const STEP: Duration = Duration::from_micros(200);
+
+/// The CPU time of the thread. It belongs to the load, and not to the node.
+pub(super) static CPU_NS: AtomicU64 = AtomicU64::new(0);
 
 type Wake = Box<dyn FnOnce() + Send>;
 
@@ -32,7 +38,12 @@ fn wake_in_time(writers: &mpsc::Receiver<(Instant, Wake)>) {
         due.extend(new.map(|((time, wake), number)| ((time, number), wake)));
         let Some(next) = due.first_entry() else { return };
         match next.key().0.checked_duration_since(Instant::now()) {
-            Some(left) => thread::sleep(left.min(STEP)),
+            Some(left) => {
+                let used =
+                    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
+                CPU_NS.store(used.as_nanos().try_into().unwrap_or(u64::MAX), Relaxed);
+                thread::sleep(left.min(STEP));
+            }
             None => next.remove()(),
         }
     }

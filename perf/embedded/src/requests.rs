@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::net::TcpListener;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use raftwire::transport::Driver;
@@ -15,7 +16,7 @@ use serde_json::{Value, json};
 
 use crate::ledger::Ledger;
 use crate::node::{Node, Outcome, take_latencies_us};
-use crate::{built, production, socket, start};
+use crate::{built, pauses, production, socket, start};
 
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
@@ -89,7 +90,7 @@ fn answer(request: Request, driver: &Driver, nodes: &mut Nodes) -> Outcome<Value
         Request::Usage => {
             let (cpu, allocations) = (clock_gettime(ClockId::ProcessCPUTime), allocator::total());
             json!({
-                "cpu_us": cpu.tv_sec as f64 * 1e6 + cpu.tv_nsec as f64 / 1e3,
+                "cpu_us": cpu.tv_sec as f64 * 1e6 + (cpu.tv_nsec as f64 - pauses::CPU_NS.load(Relaxed) as f64) / 1e3,
                 "allocations": allocations.count,
                 "allocated_bytes": allocations.bytes,
             })
@@ -107,6 +108,6 @@ fn run_on<T: Send + 'static>(
     driver: &Driver,
     work: impl Future<Output = Outcome<T>> + Send + 'static,
 ) -> Outcome<T> {
-    let runtime = production::RUNTIME.get().map_or(driver.handle(), |it| it.handle());
+    let runtime = production::RUNTIME.get().map_or_else(|| driver.handle(), |it| it.handle());
     runtime.block_on(runtime.spawn(work))?
 }

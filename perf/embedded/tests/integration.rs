@@ -73,8 +73,13 @@ fn instructions(kind: Kind) -> f64 {
 #[test]
 #[ignore = "it needs valgrind and optimisation"]
 fn the_instructions_of_a_commit_stay_near_those_of_a_plain_socket() {
-    let single =
-        Commands { value_bytes: 256, has_vector: false, are_packed: false, are_forwarded: false };
+    let single = Commands {
+        value_bytes: 256,
+        has_vector: false,
+        are_packed: false,
+        are_forwarded: false,
+        is_service: false,
+    };
     let packed = Commands { are_packed: true, ..single };
     let [plain, plain_09] = [Kind::Openraft, Kind::Openraft09]
         .map(|kind| instructions(kind(Network::PlainSocket, single)));
@@ -101,6 +106,7 @@ fn a_skipped_value_shows_with_each_library() {
         has_vector: it,
         are_packed: it,
         are_forwarded: false,
+        is_service: false,
     });
     let kinds = shapes.map(|it| [Kind::Openraft(none, it), Kind::Openraft09(none, it)]);
     for kind in kinds.into_iter().flatten().chain([Kind::RaftRs(none)]) {

@@ -3,12 +3,12 @@
 use crate::shared::batches::PACKING;
 use crate::shared::cluster::{MINUTE, Node, WAIT, put};
 use crate::shared::simulated::{MS, distant, host};
-use crate::store::Store;
+use crate::store::{Command, Store};
 use crate::{Log, Raft, Types};
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{Config, Entry, LogId, LogState, RaftLogReader, StorageError, Vote};
 use raftwire::transport::{QueueLimits, StreamKind};
-use raftwire_openraft_09::{ErrorKind, GroupId, Serde, member_of};
+use raftwire_openraft_09::{ErrorKind, GroupId, Packing, Serde, member_of};
 use raftwire_testkit::links::Links;
 use std::fmt::Debug;
 use std::ops::RangeBounds;
@@ -38,7 +38,9 @@ impl RaftLogStorage<Types> for Synced {
     where
         I: IntoIterator<Item = Entry<Types>, IntoIter: Send> + Send,
     {
-        sleep(self.1).await;
+        if !self.1.is_zero() {
+            sleep(self.1).await;
+        }
         self.0.append(entries, callback).await
     }
 
@@ -188,12 +190,23 @@ async fn a_write_that_times_out_behind_a_sync_never_reaches_the_log() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn appends_replace_the_notices_although_the_leader_syncs_first() {
+async fn appends_replace_the_notices_although_each_takes_2_ms() {
     let links = distant(2 * MS);
-    let nodes = three(&links, 2 * MS, false).await;
+    let nodes = three(&links, Duration::ZERO, false).await;
     let peer = || nodes[0].host.transport().peer(member_of(&2)).unwrap();
     let before = peer().stream(StreamKind::Message).written_messages;
     nodes[0].write_time(1, 100).await;
     let notices = peer().stream(StreamKind::Message).written_messages - before;
     assert!(notices < 10, "{notices} notices");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_gets_its_response_although_a_later_entry_of_its_batch_fails() {
+    let nodes = three(&distant(2 * MS), 10 * MS, true).await;
+    nodes[0].forwarder.set_packing(Some(Packing::new(Command::Many, |_, _| panic!("planted"))));
+    let write = async |value: &str| nodes[0].forwarder.write(put("key", value)).await.is_ok();
+    let large = "v".repeat(5000);
+    let written =
+        tokio::join!(biased; write("alone"), write(&large), write("packed"), write("packed"));
+    assert_eq!(written, (true, true, false, false));
 }

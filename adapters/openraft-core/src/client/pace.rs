@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 /// How long a notice may wait, unless appends are [slow](Pace::answered).
 pub const NOTICE_DELAY: Duration = Duration::from_millis(1);
-const NOTICE_DELAY_MAX: Duration = Duration::from_millis(4);
+const NOTICE_DELAY_MAX: Duration = Duration::from_millis(3);
 
 /// Waiting counts as useful once an append has replaced this many notices in a row.
 const PAID_OFF: u32 = 2;
@@ -41,15 +41,11 @@ impl Pace {
         (self.quick >= self.quick_needed && now < due).then_some(due)
     }
 
-    pub const fn delay(&self) -> Duration {
-        self.delay
-    }
-
-    /// Lets notices wait as long as the last append has taken, within the limits.
+    /// Lets notices wait a little longer than the last append has taken, within the limits.
     ///
     /// That time includes the follower's sync. A leader that syncs before it sends needs about as long for the next append.
     pub fn answered(&mut self, took: Duration) {
-        self.delay = took.clamp(NOTICE_DELAY, NOTICE_DELAY_MAX);
+        self.delay = (took + took / 2).clamp(NOTICE_DELAY, NOTICE_DELAY_MAX);
     }
 
     /// Records an append with entries.

@@ -7,22 +7,20 @@
 //! the disk later than it would alone, and the packs in flight are as many as the disk can sync in a round trip.
 //! A pack that never commits holds up no other.
 
-use super::queue::poll_cancelled;
 use super::{ABANDONED, Answers, NotWritten, Packing, Shared, Written, lock};
 use crate::wire::release::Release;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
-use std::sync::{Mutex, Weak};
-use tokio::sync::{mpsc, oneshot};
+use std::sync::Weak;
+use tokio::sync::mpsc;
 use tokio::task::unconstrained;
 
 /// The checked commands of a batch from this or another node, each with its encoded length.
 pub(super) struct Share<R: Release, T> {
     commands: Vec<(R::Command, usize)>,
-    /// Takes one result for each command.
-    results: oneshot::Sender<Vec<Written<R::LogId, T>>>,
+    /// Takes the result of each command, as soon as its entry has one.
+    results: mpsc::UnboundedSender<Written<R::LogId, T>>,
 }
 
 impl<R: Release, T: Send + 'static> Shared<R, T> {
@@ -32,13 +30,11 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
         commands: Vec<(R::Command, usize)>,
         answer: Answers<'_, R::LogId, T>,
     ) {
-        let (count, (results, written)) = (commands.len(), oneshot::channel());
+        let (count, (results, mut written)) = (commands.len(), mpsc::unbounded_channel());
         drop(self.gathering.send(Share { commands, results }));
-        match written.await {
-            Ok(all) => all.into_iter().for_each(answer),
-            Err(_) => {
-                (0..count).for_each(|_| answer(Err(NotWritten::Unknown(ABANDONED.to_owned()))))
-            }
+        for _ in 0..count {
+            let abandoned = || Err(NotWritten::Unknown(ABANDONED.to_owned()));
+            answer(written.recv().await.unwrap_or_else(abandoned));
         }
     }
 
@@ -48,23 +44,24 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
         packing: Option<Packing<R::Command, T>>,
         shares: Vec<Share<R, T>>,
     ) {
-        let mut counts = Vec::from_iter(shares.iter().map(|it| it.commands.len())).into_iter();
-        let (commands, senders): (Vec<_>, Vec<_>) =
-            shares.into_iter().map(|it| (it.commands, it.results)).unzip();
-        let (senders, mut results) = (Mutex::new(senders.into_iter()), Vec::new());
-        let mut answer = |written| {
-            results.push(written);
-            if counts.as_slice().first() == Some(&results.len())
-                && let Some((sender, _)) = lock(&senders).next().zip(counts.next())
-            {
-                drop(sender.send(std::mem::take(&mut results)));
+        // `owners` has the position of each command's sender.
+        let (mut commands, mut owners, mut senders) = (Vec::new(), Vec::new(), Vec::new());
+        for share in shares {
+            commands.extend(share.commands);
+            owners.resize(commands.len(), senders.len());
+            senders.push(share.results);
+        }
+        let mut owners = owners.into_iter();
+        let mut answer = |written| drop(owners.next().map(|owner| senders[owner].send(written)));
+        let cancelled = async {
+            for sender in &senders {
+                sender.closed().await;
             }
         };
-        let commands = commands.into_iter().flatten().collect();
         tokio::select! {
             biased;
             () = self.write_now(packing, commands, &mut answer) => {}
-            () = poll_fn(|cx| poll_cancelled(lock(&senders).as_mut_slice(), cx)) => {}
+            () = cancelled => {}
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Lets the commands of a batch share entries of the log.
 
 use super::{Answers, NotWritten, Shared, Written};
+use crate::wire::id::member;
 use crate::wire::release::Release;
 use std::fmt;
 
@@ -75,7 +76,9 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
         answer: Answers<'_, R::LogId, T>,
     ) {
         let packing = *super::lock(&self.packing);
-        if R::SYNCS_EACH_ENTRY && packing.is_some() {
+        // Any other node refuses the commands, and must do so at once, also if its disk hangs.
+        let leads = || self.local.current_leader().is_some_and(|it| member(&it) == self.link.own());
+        if R::SYNCS_EACH_ENTRY && packing.is_some() && leads() {
             self.write_gathered(commands, answer).await;
         } else {
             self.write_now(packing, commands, answer).await;

@@ -62,6 +62,10 @@ pub(crate) fn measure(
     let service = options.default_service();
     if options.production || options.service || service.is_some() {
         remove_on_signals()?;
+    } else if options.disk.is_some() {
+        return Err(BenchError::Usage(
+            "this load has its logs in memory; --disk needs --service or --production",
+        ));
     }
     for options in service.iter().chain([options]) {
         measure_commits(&contender, options, plan, report)?;
@@ -150,6 +154,12 @@ fn add_rows(
             run(cluster, Load { window: load.window.max(FILL_WINDOW), ..half })?;
         }
         run(cluster, half)?;
+        if !cluster.has_full_logs() {
+            report.notes.push(format!(
+                "{operation}, {input}: the logs of {} were still growing",
+                cluster.name
+            ));
+        }
     }
     let mut repeated = 0;
     let trial = |at: usize| without_freeze(&mut repeated, || run(&mut clusters[at], load));

@@ -89,7 +89,7 @@ impl Options {
 
     pub(super) fn distance(&self) -> Distance {
         let default = self.production.then_some(PRODUCTION_ROUND_TRIP_US);
-        let default = default.or(self.service.then_some(SERVICE_ROUND_TRIP_US));
+        let default = default.or_else(|| self.service.then_some(SERVICE_ROUND_TRIP_US));
         Distance { round_trip_us: self.distance.round_trip_us.or(default), ..self.distance }
     }
 
@@ -99,6 +99,7 @@ impl Options {
             has_vector: self.vector,
             are_packed: self.pack,
             are_forwarded: self.at_follower,
+            is_service: self.service,
         }
     }
 
