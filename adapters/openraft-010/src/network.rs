@@ -123,7 +123,7 @@ fn follow_addresses<C: RaftTypes, S: RaftStateMachine<C>>(
                 (now.vote.clone(), now.membership_config.clone())
             };
             link.learn(&release::members::<C>(&membership), membership.log_id().clone());
-            // These metrics also have the time of the leader's last contact, so they change with each append.
+            // openraft's metrics include the time of the last contact with the leader, so they change with each append.
             let changed = async {
                 loop {
                     server.changed().await.ok()?;

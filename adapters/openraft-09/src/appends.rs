@@ -291,9 +291,9 @@ pub(crate) fn without_entries<C: RaftTypes>(
     Append { vote, prev: prev.as_ref(), entries: &[], commit: commit.as_ref() }
 }
 
-/// Returns the last entry in `request` that an earlier leader wrote, if such entries are large and the node already has them.
+/// If `request` carries many bytes from earlier terms, asks the follower whether it already has those entries. If so, returns the last one.
 ///
-/// A new leader probes for the end of each follower's log. Each probe carries entries, so a heartbeat is a cheaper probe.
+/// A new leader searches for the end of each follower's log by sending entries. A heartbeat finds that end with fewer bytes.
 async fn already_held<C: RaftTypes>(
     target: &Target<Nine<C>>,
     request: &AppendEntriesRequest<C>,

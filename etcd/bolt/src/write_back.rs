@@ -17,9 +17,11 @@ const STEP_PARTS: usize = 8;
 /// A step has at most so many writes, because each takes time on the disk, however short it is.
 const STEP_WRITES_MAX: usize = 64;
 
-/// The limits of a step are multiplied by (cost / `COST_UNIT`) squared: by 25 at a cost of 10 ms, and by 625 at 50 ms.
+/// If a sync is slow, more data is written between two syncs. The factor is (time of an empty sync / `COST_UNIT`) squared:
+/// 25 for a sync of 10 ms, and 625 for one of 50 ms.
 const COST_UNIT: Duration = Duration::from_millis(2);
-/// The assumed time for each write and for each KiB. The cost of a sync is its measured time minus these times.
+/// How much each write and each KiB are assumed to add to the duration of a sync.
+/// Subtracting this from a measured duration gives the time of an empty sync.
 const WRITE_TIME: Duration = Duration::from_micros(30);
 const KIB_TIME: Duration = Duration::from_micros(10);
 
@@ -29,7 +31,7 @@ pub(crate) struct WriteBack {
     step_bytes: usize,
     step_writes: usize,
     cost: Duration,
-    /// A lower bound of the cost, estimated from the last sync.
+    /// The least time that an empty sync can take, estimated from the last sync.
     last_cost_min: Duration,
 }
 

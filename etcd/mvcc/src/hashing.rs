@@ -62,8 +62,8 @@ impl Store {
                 None => hashing.advance(&self.shared)?,
             }
         };
-        // Two members that have skipped a compaction, or have opened the same damage, would have equal hashes.
-        // They could then outvote the healthy member.
+        // Give no hash of data that may be wrong. Two members with the same fault would report the same hash,
+        // and the healthy third member would then look like the damaged one.
         let keeps_rows = self.shared.read().compaction.keeps_rows;
         self.damage().filter(|_| keeps_rows || self.is_suspect()).map_or(Ok(()), Err)?;
         let RowsHash { last, compacted, .. } = hashing.target;

@@ -1,4 +1,5 @@
-//! Two gRPC methods on tonic: one with a stream in each direction for any type of message, and a unary one for bytes.
+//! A gRPC service on tonic with two methods. The first streams messages of any type in both directions.
+//! The second takes one request of raw bytes, and returns one response.
 
 use std::convert::Infallible;
 use std::marker::PhantomData;
@@ -32,7 +33,7 @@ pub(super) trait Coded: Sized + Send + Sync + 'static {
     fn get(bytes: Bytes) -> Outcome<Self>;
 }
 
-/// The size of tonic's buffers by default. A unary call allocates them anew, so it does not take those of the streams.
+/// tonic's default buffer size. Each unary call allocates new buffers, so the large size of the streams would slow it down.
 const UNARY_BUFFER_BYTES: usize = 8 << 10;
 
 struct Messages<T, const BUFFER_BYTES: usize = BATCH_BYTES>(PhantomData<T>);

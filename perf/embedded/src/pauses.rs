@@ -1,6 +1,6 @@
 //! Wakes each writer after a random pause, as if its next request had arrived.
 //!
-//! tokio's timers fire once in a millisecond. They would wake the writers in groups, whose commands share entries by themselves.
+//! tokio's timers fire only once per millisecond. They would wake the writers in groups, which makes packing look better than it is.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// How often the thread looks for new writers while others pause. A wake-up for each of them would cost more.
+/// How often the thread checks for writers that have begun a pause. Waking the thread for each writer would cost more.
 const STEP: Duration = Duration::from_micros(200);
 
 /// The CPU time of the thread. It belongs to the load, and not to the node.
@@ -30,7 +30,7 @@ pub(super) fn after_pause(mean: Duration, wake: impl FnOnce() + Send + 'static) 
 }
 
 fn wake_in_time(writers: &mpsc::Receiver<(Instant, Wake)>) {
-    // The numbers keep apart two writers that are due at the same time.
+    // A sequence number makes the keys unique if two writers are due at the same time.
     let (mut due, mut numbers) = (BTreeMap::new(), 0_u64..);
     loop {
         let first = due.is_empty().then(|| writers.recv().ok()).flatten();

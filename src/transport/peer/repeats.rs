@@ -36,7 +36,7 @@ const UNHEARD_REPEATS_MAX: u32 = 16;
 /// How many replicas of one peer are remembered. Groups end without notice. Forgetting a replica costs at most a copy.
 const REPLICAS_MAX: usize = 1 << 16;
 
-/// Once the stream opens, it takes over a backlog of posted appends with this many bytes or messages.
+/// If this many bytes or messages of appends wait to be posted when the stream opens, the stream sends them instead.
 const BACKLOG_BYTES_MIN: usize = 1 << 20;
 const BACKLOG_MESSAGES_MIN: usize = 16;
 

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 
 type Stored<T> = Result<T, StorageError<u64>>;
 
-/// A log whose appends take this time.
+/// A log in which each append takes a fixed time, like a sync.
 struct Synced(Log, Duration);
 
 impl RaftLogReader<Types> for Synced {
@@ -136,7 +136,7 @@ async fn packing_is_never_slower_at_any_load_or_distance() {
             let [single, packed] = compare(at, writers, sync_ms, round_trip_ms).await;
             let load = format!("{writers} writers at {at}, sync {sync_ms}, trip {round_trip_ms}");
             println!("{load}: {single:?}, packed {packed:?}");
-            // Where the disk is mostly idle, chance decides which append a write just misses.
+            // Allow 5 % for noise. On a mostly idle disk, the latency depends on when each write happens to arrive.
             assert!(packed <= single + single / 20, "{load}: {packed:?} against {single:?}");
         }
     }

@@ -41,9 +41,9 @@ impl Pace {
         (self.quick >= self.quick_needed && now < due).then_some(due)
     }
 
-    /// Lets notices wait a little longer than the last append has taken, within the limits.
+    /// Sets the delay of commit notices to a little more than `took`, the duration of the last append, within the limits.
     ///
-    /// That time includes the follower's sync. A leader that syncs before it sends needs about as long for the next append.
+    /// The duration includes the follower's sync. The leader's own sync takes about as long, so the next append usually comes in time to carry the notice.
     pub fn answered(&mut self, took: Duration) {
         self.delay = (took + took / 2).clamp(NOTICE_DELAY, NOTICE_DELAY_MAX);
     }

@@ -4,8 +4,8 @@
 //! sync would wait in raft's queue. It waits here instead, and shares an entry with the others that wait.
 //!
 //! The next pack leaves as soon as raft has *stored* the last one, without waiting for its commit. So no command reaches
-//! the disk later than it would alone, and the packs in flight are as many as the disk can sync in a round trip.
-//! A pack that never commits holds up no other.
+//! the disk later than it would without packing. Several packs may wait for their commit at the same time, and none of them
+//! delays the next one.
 
 use super::{ABANDONED, Answers, NotWritten, Packing, Shared, Written, lock};
 use crate::wire::release::Release;
@@ -44,7 +44,7 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
         packing: Option<Packing<R::Command, T>>,
         shares: Vec<Share<R, T>>,
     ) {
-        // `owners` has the position of each command's sender.
+        // For each command, `owners` holds the index of its sender in `senders`.
         let (mut commands, mut owners, mut senders) = (Vec::new(), Vec::new(), Vec::new());
         for share in shares {
             commands.extend(share.commands);
@@ -75,7 +75,7 @@ pub(super) async fn run<R: Release, T: Send + 'static>(
     loop {
         let mut shares = Vec::new();
         tokio::select! {
-            // The commands of a round must reach raft before the question whether it has stored them.
+            // Send the commands to raft first. Only then ask raft whether it has stored everything.
             biased;
             Some(_) = running.next() => continue,
             Some(()) = storing.next() => continue,

@@ -76,7 +76,7 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
         answer: Answers<'_, R::LogId, T>,
     ) {
         let packing = *super::lock(&self.packing);
-        // Any other node refuses the commands, and must do so at once, also if its disk hangs.
+        // Only the leader gathers commands. A follower must refuse them at once, even if its disk hangs.
         let leads = || self.local.current_leader().is_some_and(|it| member(&it) == self.link.own());
         if R::SYNCS_EACH_ENTRY && packing.is_some() && leads() {
             self.write_gathered(commands, answer).await;

@@ -1,4 +1,6 @@
-//! Loads the entries before the snapshot, for a member that cannot send its state to a follower that is behind.
+//! Loads log entries that are older than the snapshot.
+//!
+//! A member with a damaged database cannot send snapshots. It needs these entries to bring a follower up to date.
 
 use raftwire::raftpb::{Entry, Wire};
 use raftwire_raft::{Position, StoredState};
@@ -22,7 +24,7 @@ pub(super) fn load_old_entries(
             RecordKind::ENTRY => match Entry::decode(&record.data) {
                 Ok(entry) if entry.index > stored.compacted.index => {}
                 Ok(entry) => old.push(entry, bytes_max),
-                // The lost entry may have replaced earlier ones.
+                // This entry cannot be read. It may have overwritten earlier entries, so drop them too.
                 Err(_) => old = Run::default(),
             },
             RecordKind::SNAPSHOT => match SnapshotRecord::decode(&record.data) {
@@ -42,7 +44,7 @@ pub(super) fn load_old_entries(
     Ok(())
 }
 
-/// Entries without a gap, and their size.
+/// Entries with consecutive indexes, and their total size.
 #[derive(Default)]
 struct Run {
     entries: VecDeque<Entry>,
@@ -60,7 +62,7 @@ impl Run {
 
     /// Adds an entry, which replaces those from its index on. Drops the oldest entries beyond `bytes_max`.
     fn push(&mut self, entry: Entry, bytes_max: u64) {
-        // After a gap, no earlier entry is of use.
+        // Keep only entries that lead up to the new one without a gap.
         while let Some(last) = self.entries.back().filter(|it| it.index + 1 != entry.index) {
             self.bytes -= bytes_of(last);
             self.entries.pop_back();

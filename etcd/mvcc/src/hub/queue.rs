@@ -20,7 +20,7 @@ const QUEUE_BYTES_MAX: usize = 4 << 20;
 /// etcd queues 128 responses of any size for a stream, and has a few more in transit. The client gets them even after a compaction.
 const RESERVED_REVISIONS: usize = 136;
 
-/// From this size on, an event takes from the [`Reserve`] only once, however many queues have it.
+/// An event of at least this size counts against the [`Reserve`] only once, even if many queues hold it.
 const SHARED_BYTES_MIN: usize = 16 << 10;
 
 /// What an event takes in the queue, without the bytes that it refers to.
@@ -46,7 +46,7 @@ pub(crate) struct Reserve {
 #[derive(Debug)]
 struct Charge {
     reserve: Arc<Reserve>,
-    /// The event's pair. Holding it keeps another pair from getting its address.
+    /// The encoded key and value. Events are compared by this address, so the memory must not be freed and reused.
     pair: Bytes,
 }
 
@@ -63,7 +63,7 @@ struct Share {
     /// The large events, oldest first, and their size.
     charges: VecDeque<Arc<Charge>>,
     charged_bytes: usize,
-    /// What the queue has taken besides.
+    /// The bytes that the queue has taken from the reserve, not counting `charges`.
     bytes: usize,
 }
 
@@ -96,7 +96,8 @@ impl Share {
         }
     }
 
-    /// Returns the size of this share, or 0 if the reserve is far overdrawn. A single revision can do that.
+    /// Returns the size of this share. Returns 0 if all queues together exceed the reserve by more than an eighth.
+    /// One very large revision can cause that.
     fn covered_bytes(&self) -> usize {
         let Reserve { bytes_max, taken_bytes, .. } = &*self.reserve;
         let is_overdrawn = taken_bytes.load(Relaxed) > bytes_max.load(Relaxed) / 8 * 9;
@@ -132,7 +133,7 @@ pub(crate) struct Client {
     /// The size of all items.
     bytes: usize,
     share: Share,
-    /// The size of the items when they were last found to be few revisions.
+    /// The value of `bytes` when the queue was last found to hold fewer than [`RESERVED_REVISIONS`] revisions.
     counted_bytes: usize,
     /// The last revision with an event for this client, and whether the queue was full then.
     revision: i64,
@@ -258,7 +259,7 @@ impl Client {
     }
 
     fn may_use_reserve(&mut self) -> bool {
-        // A watch that leaves out most events would otherwise cost each write a walk through the same items.
+        // Do not count the same items again. Otherwise a watch that filters out most events would slow down every write.
         if self.counted_bytes == self.bytes {
             return self.share.may_grow();
         }

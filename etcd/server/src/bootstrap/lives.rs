@@ -122,8 +122,8 @@ fn run(config: &mut Config) -> Result<(), StartError> {
 
 /// Waits for free disk space or replaces the database, so that the member can restart.
 ///
-/// Sets `accepts_damage` if the member shall restart with its damaged database instead. If that has failed too, returns
-/// the error with which the member ends.
+/// If the member gets no copy, this may set `accepts_damage`, so that the next start opens the damaged database.
+/// If that was already tried and has failed, this returns the error with which the process exits.
 async fn cure(
     config: &Config,
     error: StartError,
@@ -146,7 +146,7 @@ async fn cure(
             if copy.is_none() {
                 error!(cause = Sickness::Damaged.name(), "this member is damaged: {cause}");
             }
-            // A member that has stopped by itself, to install a copy, can run with its file.
+            // The member can vote unless opening the damaged file has failed. If it stopped only to install a copy, the file did open.
             let can_vote = !std::mem::take(accepts_damage) || copy.is_some();
             match Box::pin(mend::run(config, copy, can_vote)).await {
                 Ok(()) => Ok(()),

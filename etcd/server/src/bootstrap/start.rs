@@ -99,7 +99,7 @@ impl StartError {
 
     /// Explains the error with which a running member has ended.
     fn of_member(error: &NodeError, member: &Member) -> Self {
-        // The damage is in the file's index or term. The usual advice would prefer this member's data.
+        // The index or term in the file is damaged. The usual error message would advise the operator to keep this member's data.
         if member.is_suspect && matches!(error, NodeError::Conflict { .. }) {
             return Self::damaged(None);
         }

@@ -40,9 +40,9 @@ pub(crate) fn extension(config: &NodeConfig) -> Duration {
 /// An unknown lease gets 0. An expired one gets [`ASK_AGAIN`], because it lives on if another member
 /// leads before it is revoked. So does a lease whose grant is not applied yet.
 ///
-/// A leader that was paused or cut off does not know that it was replaced. So it asks a quorum unless it has
-/// heard one within an election timeout. The next leader [extends](extension) each lease by at least as much.
-/// So no lease ends before the time that this answer names.
+/// A leader that was paused or cut off may have been replaced without knowing it. So it answers at once only if a quorum
+/// has confirmed it within the last election timeout. Otherwise it asks a quorum first.
+/// A new leader [adds](extension) at least that timeout to each lease, so no lease ends earlier than its client was told.
 pub(crate) async fn renew(member: &Member, ids: &[i64]) -> Result<Vec<i64>, Error> {
     member.check_trusted()?;
     let node = &member.server.node;
@@ -71,9 +71,9 @@ pub(crate) async fn renew(member: &Member, ids: &[i64]) -> Result<Vec<i64>, Erro
     Ok(ttls)
 }
 
-/// Renews leases at each tick of a wait, and at its end.
+/// Keeps leases alive while their answer has to wait: renews them at each tick, and once more when the wait ends.
 ///
-/// The leases must not expire meanwhile, and the client counts their time from the answer.
+/// The last renewal is needed because the client counts the time to live from the moment of the answer.
 async fn renew_during(
     member: &Member,
     term: u64,
@@ -95,10 +95,10 @@ pub(crate) fn renew_in_memory(member: &Member, term: u64, ids: &[i64]) -> Result
     answers(member, term, ids, member.has_strict_renewals).map(|it| it.0)
 }
 
-/// Renews leases. Also returns whether one of them has a logged revocation that may still be refused.
+/// Renews leases. Also returns whether one of them is undecided: the log holds its revocation, but applying that entry may fail.
 ///
-/// Such a lease gets [`ASK_AGAIN`] if the caller `waits`. Otherwise it is renewed, as in etcd. A long wait would hold up
-/// the answers for all later leases of its stream.
+/// If `waits` is true, an undecided lease gets [`ASK_AGAIN`]. Otherwise it is renewed, as in etcd, because a long wait
+/// would delay the answers for all later leases on the same stream.
 fn answers(
     member: &Member,
     term: u64,

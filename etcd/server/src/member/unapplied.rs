@@ -9,7 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 #[derive(Debug, Default)]
 pub(super) struct Unapplied {
-    /// The last applied entry. It changes before the client of that entry gets its answer.
+    /// The index of the last applied entry. It is updated before the client that wrote the entry gets its answer.
     applied: AtomicU64,
     entries: Mutex<Entries>,
 }
@@ -25,7 +25,7 @@ struct Entries {
     rules: u64,
 }
 
-/// The last grant and the last revocation of a lease, or 0.
+/// The log indexes of the last grant and the last revocation of a lease. 0 means that there is none.
 #[derive(Clone, Copy, Debug, Default)]
 struct Indexes {
     grant: u64,

@@ -30,7 +30,7 @@ pub(crate) struct Vitals {
     /// Whether the disk has stalled recently. A faulty disk looks healthy between two operations.
     #[prost(bool, tag = "4")]
     pub(crate) has_stalled: bool,
-    /// Whether the member's database had valid checksums at its start. Without them, its history may be wrong unnoticed.
+    /// Whether the member's database had valid checksums at its start. Without them, damage in old revisions goes unnoticed.
     #[prost(bool, tag = "5")]
     pub(crate) is_verified: bool,
 }
@@ -72,7 +72,7 @@ impl Report {
 }
 
 impl Peers<'_> {
-    /// Returns the members whose vitals fulfil `holds`.
+    /// Asks the other members for their vitals. Returns the members for which `holds` returns true.
     pub(crate) async fn with_vitals(&self, holds: impl Fn(Vitals) -> bool) -> Vec<MemberId> {
         let read = |response: Response<Bytes>| {
             (response.status() == StatusCode::OK)

@@ -77,9 +77,9 @@ async fn defragment(member: &Member) -> Result<(), Error> {
     Ok(())
 }
 
-/// Waits until no defragmentation runs or waits. Otherwise backups that overlap could keep it waiting for ever.
+/// Makes a new backup wait until no defragmentation is running or waiting. Otherwise overlapping backups could block `defrag` forever.
 ///
-/// This takes no place in the queue of `lock`, because a call is not polled while its client does not read.
+/// This does not queue for `lock`. A call whose client has stopped reading is not polled, so it would block that queue.
 pub(super) async fn await_end(lock: &Mutex<()>) {
     while lock.try_lock().is_err() {
         sleep(POLL).await;

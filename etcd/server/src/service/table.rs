@@ -86,7 +86,7 @@ macro_rules! methods {
             served_by: ServedBy::$served_by,
             priority: Priority::$priority,
             run: |services, caller, input| Box::pin(async move {
-                // These methods tell of the damage.
+                // A member with a damaged database answers only `Status` and health checks, so that the operator can see the damage.
                 if const { !matches!($name.as_bytes(), b"Status") && !matches!($service.as_bytes(), b"grpc.health.v1.Health") } {
                     services.member.check_trusted()?;
                 }

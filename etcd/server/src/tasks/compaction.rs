@@ -25,7 +25,7 @@ pub(super) async fn run(member: &Member) {
     let keep = async {
         match member.config.upkeep.retention() {
             Retention::All => {}
-            // The revision of a damaged file may be wrong.
+            // Do not compact: the revision in a damaged file may be wrong.
             _ if member.is_suspect => {}
             Retention::Time(time) => {
                 keep_time(time, current, |revision| compact(member, "periodic", revision)).await;

@@ -39,7 +39,7 @@ const LEADERLESS_ELECTIONS: u32 = 3;
 /// Runs all tasks of a member. It never returns.
 pub(crate) async fn run(member: &Member, others: &Others) {
     if member.is_suspect {
-        // The other tasks would write to the log what they have concluded from damaged data.
+        // Run only these tasks. The others read the damaged data, and could write wrong entries to the log.
         tokio::join!(
             damage::run(member, others),
             sickness::run(member, others),

@@ -99,7 +99,7 @@ impl NetAppend<Types> for unary::Client {
     }
 }
 
-/// The way on which a follower forwards one batch of commands at a time.
+/// The connection on which a follower forwards commands to the leader, one batch at a time.
 pub(super) enum ToLeader {
     Stream(UnboundedSender<Frame>, BoxStream<'static, Frame>),
     Unary(unary::Client),

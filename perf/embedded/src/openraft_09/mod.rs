@@ -120,7 +120,7 @@ fn commands(load: Load, shape: Commands) -> Outcome<impl Fn(u64) -> Command + Cl
     })
 }
 
-/// What the rivals carry.
+/// A request between two nodes, on the networks that raftwire is compared with.
 #[derive(Serialize, Deserialize)]
 enum Request {
     Append(AppendEntriesRequest<Types>),
@@ -159,7 +159,7 @@ async fn write_all(raft: &Raft, commands: Vec<Command>) -> Outcome<Vec<LogId<u64
     Ok(written.iter().map(|it| it.log_id).collect())
 }
 
-/// The way on which a follower forwards one batch of commands at a time.
+/// The connection on which a follower forwards commands to the leader, one batch at a time.
 struct ToLeader(Client);
 
 impl ToLeader {
@@ -247,7 +247,7 @@ impl RaftNetwork<Types> for Client {
             Self::Plain(url, idle) => {
                 call(url, idle, Request::Append(request)).await.map_err(failed)
             }
-            // A box keeps each large future out of the calls of the plain socket.
+            // This future is large. Without the box, it would also make each call on the plain socket more expensive.
             Self::Unary(client) => {
                 Box::pin(call_unary(client, Request::Append(request))).await.map_err(failed)
             }

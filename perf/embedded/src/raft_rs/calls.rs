@@ -12,7 +12,8 @@ use super::{Way, Work};
 use crate::node::Outcome;
 use crate::{raft_codec, unary};
 
-/// The fields that a cluster needs which elects one leader and loses no message. raft-rs's own types lack serde.
+/// A raft-rs message in a form that serde can encode.
+/// It has only the fields that the benchmark needs: one leader is elected, and no message is lost.
 #[derive(Serialize, Deserialize)]
 struct Fields {
     msg_type: i32,
@@ -53,7 +54,7 @@ impl Fields {
     }
 }
 
-/// Passes the messages of each call to the node.
+/// Serves the calls of the other nodes, and passes the raft messages in them to the local node.
 pub(super) fn serve(
     network: Network,
     listener: TcpListener,
@@ -68,7 +69,7 @@ pub(super) fn serve(
     unary::serve(network, listener, move |request| std::future::ready(deliver(request)))
 }
 
-/// Returns a way to a node. It makes one call at a time, so that the messages keep their order.
+/// Returns a sender of messages to another node. It makes one call at a time, so that the messages stay in order.
 pub(super) fn way_to(network: Network, url: &str) -> Outcome<Way> {
     let (client, (sender, mut queued)) =
         (unary::Client::new(network, url)?, mpsc::unbounded_channel());

@@ -273,7 +273,7 @@ impl Run {
         (self.pausing, self.woken) = (self.pausing - 1, self.woken + 1);
     }
 
-    /// Returns how many writers propose now. Lets the others of the `idle` ones pause.
+    /// Returns how many of the `idle` writers propose now. The remaining ones start a pause.
     fn take_writers(&mut self, idle: u64, work: &UnboundedSender<Work>) -> u64 {
         let Some(mean) = self.load.pause else { return idle };
         while self.pausing + self.woken < idle {

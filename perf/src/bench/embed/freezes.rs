@@ -1,4 +1,4 @@
-//! Notices when the whole machine stands still, as a virtual one does while its host runs other work.
+//! Detects pauses of the whole machine. A virtual machine pauses when its host runs other work.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
@@ -9,7 +9,7 @@ const STEP: Duration = Duration::from_millis(2);
 /// A thread that only sleeps gets a processor within this time, even on a busy machine.
 const DELAY_MAX: Duration = Duration::from_millis(10);
 
-/// How often a trial runs at most. On a machine that keeps freezing, the last run counts.
+/// The most runs of one trial. If the machine freezes in all of them, the last run counts.
 const RUNS_MAX: u32 = 3;
 
 /// Runs a trial, and repeats it if the machine has frozen meanwhile. Adds the repetitions to `repeated`.
@@ -27,7 +27,7 @@ pub(super) fn without_freeze<T, E>(
     trial()
 }
 
-/// Runs `work`. Also returns by how much a sleep on another thread has overrun meanwhile.
+/// Runs `work`. Also returns how late a sleeping thread woke up in the meantime.
 fn with_longest_delay<T>(work: impl FnOnce() -> T) -> (T, Duration) {
     let (running, ended) = mpsc::channel::<()>();
     let sleeper = thread::spawn(move || {

@@ -503,7 +503,8 @@ impl Contact {
         self.verdict.is_old
     }
 
-    /// Like [`is_old`](Self::is_old), but also returns true while the first lookup of the peer's name is slow.
+    /// Returns whether to reach the peer through the old network. That is the case if [`is_old`](Self::is_old) says so,
+    /// or if the first lookup of the peer's name is slow and has not answered yet.
     pub(crate) fn is_presumed_old(&self) -> Option<bool> {
         self.is_old().or_else(|| self.verdict.has_slow_lookup.then_some(true))
     }

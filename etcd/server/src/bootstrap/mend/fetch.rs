@@ -1,10 +1,11 @@
 //! Fetches a copy of the database from one member, and compares it with the others.
 //!
-//! More than half of the voters must have the keys of the copy, and the sender must not be the only one. The damaged
-//! member counts too if it runs: when its own keys are those of the copy, the damage is elsewhere in its file.
+//! A copy is accepted if more than half of the voters have the same current keys, and the sender is not the only one of them.
+//! A damaged member that runs is counted too: if its current keys match the copy, its damage is elsewhere in the file.
 //!
-//! These hashes do not cover the history, so a sender whose file has checksums is preferred. Damage that was in two files
-//! from their start must not confirm itself, so a member that has opened a damaged file counts only for such a sender.
+//! The comparison does not cover old revisions. So the member prefers a sender whose file has checksums.
+//! A member that has started with a damaged file is counted only if the sender has checksums. Otherwise two files with the
+//! same damage could confirm each other.
 
 use super::{MendError, PAUSE, SPARE_BYTES, Staged};
 use crate::bootstrap::data_dir::snap_dir;
@@ -195,7 +196,7 @@ impl Fetcher<'_> {
             votes > voters().count() / 2,
             "no majority has confirmed its hash. If all voters run, see Mending in docs/damage.md",
         )?;
-        // The only voter is a majority by itself.
+        // If the sender is the only voter, it is a majority on its own. A second member must still confirm its copy.
         need(
             agrees.values().filter(|it| **it).count() > 1,
             "only its sender has confirmed its hash",

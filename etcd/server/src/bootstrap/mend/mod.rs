@@ -48,7 +48,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(600);
 const FILE_PERIOD: Duration = Duration::from_secs(10);
 /// How long the member waits for a healthy majority after a transfer. The log grows meanwhile.
 const COPY_AGE_MAX: Duration = Duration::from_secs(30);
-/// How long a damaged leader waits for any healthy member to catch up, after one has needed a snapshot.
+/// A damaged leader cannot send snapshots. When a follower needs one, the leader waits this long for any healthy follower to catch up.
 const CATCH_UP_TIME: Duration = Duration::from_secs(5);
 /// The disk space that must stay free during a transfer, so that the log can create its next segment.
 const SPARE_BYTES: u64 = 2 * SEGMENT_BYTES;
@@ -85,7 +85,7 @@ pub(super) enum MendError {
 }
 
 impl MendError {
-    /// Returns whether the other members are the obstacle. They may then need the vote of this one.
+    /// Returns whether mending failed because of the other members. In that case they may need this member's vote.
     pub(super) const fn is_about_others(&self) -> bool {
         matches!(self, Self::NoMajority | Self::Absent(_) | Self::NoCopy(_) | Self::BadCopy(_))
     }
@@ -129,7 +129,7 @@ pub(super) async fn await_restart(assembly: &Assembly) -> &'static str {
     member.health.damaged().await;
     let flag = &member.server.node.machine().is_snapshot_needed;
     let needs_snapshot = || flag.swap(false, Ordering::Relaxed);
-    // Forget the snapshots from before the damage.
+    // Clear the flag, so that only requests for snapshots from now on count.
     needs_snapshot();
     loop {
         sleep(PAUSE).await;
@@ -210,8 +210,8 @@ async fn check_majority(
     stays: impl Fn(MemberId) -> bool,
 ) -> Result<Vec<(MemberId, Report)>, MendError> {
     let (reports, mut quorum) = assembly.others.reports_of_voters().await;
-    // Of two voters, the other one is never a quorum. A member that was damaged at its start extends that outage by one
-    // restart. Otherwise it could never serve again.
+    // With two voters, any restart stops the cluster for a moment. A member that was damaged at its start restarts anyway,
+    // because it could never serve clients again without the copy.
     if reports.len() == 1 && assembly.member.is_suspect {
         quorum = 1;
     }
