@@ -55,6 +55,13 @@ pub enum Network {
     None,
 }
 
+impl Network {
+    /// Returns whether the network makes one call for each request, instead of keeping a stream open.
+    pub const fn is_unary(self) -> bool {
+        matches!(self, Self::Json | Self::UnaryTonic)
+    }
+}
+
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub enum Kind {
     Openraft(Network, Commands),

@@ -38,7 +38,7 @@ static LOCAL: Mutex<BTreeMap<u64, Raft>> = Mutex::new(BTreeMap::new());
 /// Offers a node to the others: on `listener`, and within this process.
 pub(super) fn serve(id: u64, network: Network, raft: Raft, listener: TcpListener) -> Outcome<()> {
     LOCAL.lock().unwrap_or_else(PoisonError::into_inner).insert(id, raft.clone());
-    if let Network::Json | Network::UnaryTonic = network {
+    if network.is_unary() {
         let answer = move |request| answer_unary(raft.clone(), network, request);
         return unary::serve(network, listener, answer);
     }
@@ -107,7 +107,7 @@ pub(super) enum ToLeader {
 
 impl ToLeader {
     pub(super) async fn connect(network: Network, url: &str) -> Outcome<Self> {
-        if let Network::Json | Network::UnaryTonic = network {
+        if network.is_unary() {
             return Ok(Self::Unary(unary::Client::new(network, url)?));
         }
         let (sender, frames) = outgoing();

@@ -94,7 +94,7 @@ pub(super) async fn start(
     let raft = Raft::new(id, config, Factory(network), log, machine).await?;
     LOCAL.lock().unwrap_or_else(PoisonError::into_inner).insert(id, raft.clone());
     let served = raft.clone();
-    if let Network::Json | Network::UnaryTonic = network {
+    if network.is_unary() {
         unary::serve(network, listener, move |it| answer_unary(served.clone(), network, it))?;
     } else {
         let mut sockets = socket::accept(listener)?;
@@ -190,9 +190,8 @@ enum Client {
 
 impl Client {
     fn new(network: Network, url: &str) -> Self {
-        let is_unary = matches!(network, Network::Json | Network::UnaryTonic);
         // If the URL is invalid, the plain socket reports that at its first call.
-        let unary = is_unary.then(|| unary::Client::new(network, url).ok()).flatten();
+        let unary = network.is_unary().then(|| unary::Client::new(network, url).ok()).flatten();
         unary.map_or_else(|| Self::Plain(url.to_owned(), None), Self::Unary)
     }
 }

@@ -168,7 +168,7 @@ impl RaftRs {
             tokio::spawn(grpc::call(channel, messages).await?.count());
             return Ok(Box::new(move |message| drop(sender.send(message))));
         }
-        if let Network::Json | Network::UnaryTonic = self.network {
+        if self.network.is_unary() {
             return calls::way_to(self.network, url);
         }
         if let Some(read) = bare::reader(self.network) {
