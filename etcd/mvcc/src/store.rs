@@ -79,7 +79,7 @@ pub(crate) struct Shared {
     pub(crate) applying: Mutex<()>,
     /// Held by the [`Writer`].
     writing: Mutex<()>,
-    /// Whether another thread than that of raft is the writer. Only a debug build sets it.
+    /// Whether another thread than that of raft is the writer.
     has_other_writer: AtomicBool,
     state: RwLock<State>,
     hub: Mutex<Hub>,
@@ -135,9 +135,7 @@ impl Writer<'_> {
 
 impl Drop for Writer<'_> {
     fn drop(&mut self) {
-        if cfg!(debug_assertions) {
-            self.shared.has_other_writer.store(false, Ordering::Relaxed);
-        }
+        self.shared.has_other_writer.store(false, Ordering::Relaxed);
     }
 }
 
@@ -355,10 +353,15 @@ impl Store {
     pub(crate) fn writer(&self) -> Writer<'_> {
         self.shared.assert_may_wait();
         let writing = lock(&self.shared.writing);
-        if cfg!(debug_assertions) {
-            self.shared.has_other_writer.store(!is_raft_thread(), Ordering::Relaxed);
-        }
+        self.shared.has_other_writer.store(!is_raft_thread(), Ordering::Relaxed);
         Writer { shared: &self.shared, _writing: writing }
+    }
+
+    /// Returns whether a reader would now wait for a slow write, such as the deletion of many keys. That may take seconds.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_locked_for_long(&self) -> bool {
+        self.shared.has_other_writer.load(Ordering::Relaxed) && self.shared.try_read().is_none()
     }
 
     /// Returns the current revision. An empty store has revision 1.

@@ -197,6 +197,7 @@ impl Http {
             "/health" | "/livez" | "/readyz" if !is_get => return only_get(),
             // As in etcd, only this page takes any method.
             "/metrics" => {
+                dispatcher.member.await_unlocked().await;
                 return match dispatcher.scrape() {
                     Ok(text) => {
                         respond(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", text)

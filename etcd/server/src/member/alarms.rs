@@ -66,6 +66,7 @@ pub(crate) async fn watch_quota(member: &Member) {
         let (puts_before, had_alarm) = (puts(), member.cluster().alarms.has(AlarmType::NoSpace));
         let (copies, had_copy, replacements) = (store.copies(), has_copy(), store.replacements());
         member.pause(QUOTA_PERIOD).await;
+        member.await_unlocked().await;
         let size = store.file_size().0;
         // A copy may begin and end within one period. Its pages are free only after a later commit.
         let saw_copy = had_copy || has_copy() || store.copies() != copies;

@@ -51,6 +51,8 @@ pub(crate) struct Budgets {
     pub(crate) long_reads: Permits,
     /// For short reads that miss the page cache.
     pub(crate) cold_reads: Permits,
+    /// For the thread that waits until a slow write has released the store.
+    pub(super) lock_waits: Permits,
     /// For hashes, which read the whole database.
     pub(crate) hashes: Permits,
     /// For passwords and signatures. Half of the processors stay free for other requests.
@@ -78,6 +80,7 @@ impl Budgets {
             // Each takes up to half of `range_mib` while it reads.
             long_reads: Permits::new(2),
             cold_reads: Permits::new(16),
+            lock_waits: Permits::new(1),
             hashes: Permits::new(1),
             passwords: Permits::new((host.processors / 2).max(1)),
             conversions: Permits::new(1),

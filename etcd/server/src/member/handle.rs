@@ -212,6 +212,17 @@ impl Member {
         self.state().auth_revision().map(|auth_revision| User { name: ROOT.into(), auth_revision })
     }
 
+    /// Waits while a slow write keeps the store locked. Call it before reading the store on a thread for clients.
+    ///
+    /// Otherwise that read would block the thread, and with it the renewals of all its clients.
+    pub(crate) async fn await_unlocked(&self) {
+        if self.store().is_locked_for_long() {
+            let store = self.store().clone();
+            // The box keeps the future of each call small. The wait fails only when the member stops.
+            let _ = Box::pin(self.budgets.lock_waits.run(move || store.key_count())).await;
+        }
+    }
+
     /// Reads the store on a thread that may wait for a long write.
     pub(crate) async fn wait_for_store<T: Send + 'static>(
         &self,

@@ -53,6 +53,12 @@ impl Events {
                 self.reading = Some(sleep(HISTORY_PAUSE).map(|()| Ok(None)).boxed());
                 continue;
             }
+            if self.member.store().is_locked_for_long() {
+                let member = self.member.clone();
+                let unlocked = async move { member.await_unlocked().await };
+                self.reading = Some(unlocked.map(|()| Ok(None)).boxed());
+                continue;
+            }
             if let response @ Some(_) = ready!(self.stream.poll_cached(context))? {
                 break response;
             }

@@ -181,6 +181,7 @@ async fn read_short<Q: Clone + Send + 'static, A: Send + 'static>(
     cached: impl FnOnce(&Store, &Q) -> Result<Option<A>, StoreError>,
     blocking: fn(&Store, &Q) -> Result<A, StoreError>,
 ) -> Result<Option<A>, Error> {
+    member.await_unlocked().await;
     let response = match cached(member.store(), request).transpose() {
         Some(response) => response,
         None => {

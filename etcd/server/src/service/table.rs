@@ -86,9 +86,13 @@ macro_rules! methods {
             served_by: ServedBy::$served_by,
             priority: Priority::$priority,
             run: |services, caller, input| Box::pin(async move {
-                // A member with a damaged database answers only `Status` and health checks, so that the operator can see the damage.
-                if const { !matches!($name.as_bytes(), b"Status") && !matches!($service.as_bytes(), b"grpc.health.v1.Health") } {
-                    services.member.check_trusted()?;
+                // A renewal needs no key of this member. So it goes on while the store is locked or damaged.
+                if const { !matches!($name.as_bytes(), b"LeaseKeepAlive") } {
+                    // `Status` and the health checks show the damage to the operator.
+                    if const { !matches!($name.as_bytes(), b"Status") && !matches!($service.as_bytes(), b"grpc.health.v1.Health") } {
+                        services.member.check_trusted()?;
+                    }
+                    services.member.await_unlocked().await;
                 }
                 caller.admit(&services.member, Permission::$permission).await?;
                 let function = |request| services.$field.$function(&caller, request);

@@ -9,6 +9,7 @@ use tokio::time::sleep;
 pub(super) async fn run(member: &Member) {
     while member.config.upkeep.gates.is_on(Gate::LeaseCheckpoint) {
         sleep(PERIOD).await;
+        member.await_unlocked().await;
         for ids in member.store().leases().chunks(leases::CHECKPOINTS_MAX) {
             write(member, ids).await;
         }

@@ -152,6 +152,7 @@ pub(super) async fn run_for_compactions(member: &Member, others: &Others) {
     let mut confirmed = 0;
     loop {
         sleep(config.compact_hash_check_time).await;
+        member.await_unlocked().await;
         if !leadership::leads(member) {
             continue;
         }

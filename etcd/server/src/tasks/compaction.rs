@@ -109,6 +109,7 @@ async fn pace(member: &Member) {
             member.server.node.machine().compacting.notified().await;
         }
         sleep(period).await;
+        member.await_unlocked().await;
     }
 }
 
@@ -116,6 +117,7 @@ async fn log_ends(member: &Member) {
     let (store, mut logged) = (member.store(), None);
     loop {
         member.pause(POLL).await;
+        member.await_unlocked().await;
         if let Some(revision) = store.finished_compaction()
             && logged.replace(revision) != Some(revision)
         {

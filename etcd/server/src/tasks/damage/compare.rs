@@ -43,6 +43,7 @@ async fn compare_running(member: &Member, others: &Others, tie: &Notify) -> i64 
     let mut findings = Findings::default();
     loop {
         member.pause(PERIOD).await;
+        member.await_unlocked().await;
         let revision = member.store().revision();
         let Some(tally) = tally_running(member, others, revision).await else { continue };
         if !tally.has_majority && findings.is_new(&tally) {
@@ -92,6 +93,7 @@ async fn compare_whole(member: &Member, others: &Others, tie: &Notify) -> i64 {
         let revision = member.store().revision();
         sleep(PERIOD).await;
         let answers = others.peers().running_hashes(revision).await;
+        member.await_unlocked().await;
         let has = |answer| answers.iter().any(|(_, other)| *other == answer);
         is_due |= has(Running::Lacking);
         // A member that does not answer may be one of etcd.

@@ -50,6 +50,7 @@ pub(super) async fn run(member: &Member, others: &Others) {
 async fn found_by_checksum(member: &Member) -> String {
     loop {
         member.pause(POLL).await;
+        member.await_unlocked().await;
         if let Some(damage) = member.store().damage() {
             return damage.to_string();
         }

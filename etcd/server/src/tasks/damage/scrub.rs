@@ -22,6 +22,7 @@ pub(super) async fn run(member: &Member) -> Infallible {
     let pause = |bytes: u64| member.pause(Duration::from_micros(bytes * 1_000_000 / rate));
     let job_bytes = rate.clamp(STEP_BYTES, JOB_BYTES_MAX) / STEP_BYTES * STEP_BYTES;
     loop {
+        member.await_unlocked().await;
         pause(ROUND_BYTES_MIN.saturating_sub(member.store().file_size().0) / job_bytes * job_bytes)
             .await;
         let mut round = Some(Round::default());

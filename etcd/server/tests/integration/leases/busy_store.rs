@@ -2,15 +2,15 @@
 
 use super::{LONG, ask, ask_renewal, ask_time_to_live, propose, renew, serve, start};
 use crate::support::{Cluster, Local, leased_put, until_true, wait};
-use futures_util::{StreamExt, stream};
+use futures_util::{FutureExt, StreamExt, stream};
 use raftwire_etcd::kv::Operation;
 use raftwire_etcd::messages::*;
 use raftwire_memberkit::client::Client;
 use raftwire_mvcc::Store;
-use raftwire_mvcc::messages::DeleteRangeRequest;
+use raftwire_mvcc::messages::{DeleteRangeRequest, RangeRequest};
 use std::sync::mpsc::channel;
 use std::thread::{self, Scope};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::mpsc::unbounded_channel;
 
 /// Keeps all writers out of the store until the result is dropped. The lease 1 must have a key.
@@ -69,6 +69,31 @@ fn a_backlog_delays_no_renewal_and_hides_no_revocation() {
             assert_eq!(renew(client, &[2, 9, 1]).unwrap(), [(2, 0), (9, 0), (1, 6000)]);
         }
     });
+}
+
+#[test]
+fn no_task_and_no_other_call_delays_a_renewal_while_the_store_is_locked() {
+    let (cluster, client) = start_quietly();
+    let store = cluster[1].server().node.machine().store().clone();
+    let mut watch = wait(client.watch("x"));
+    thread::scope(|scope| {
+        let held = hold_up(scope, &store, &cluster[2]);
+        until_true("the deletion waits", || store.is_locked_for_long());
+        let read = RangeRequest { key: "key".into(), serializable: true, ..Default::default() };
+        let calls = [
+            scope.spawn(|| wait(client.read(read)).is_ok()),
+            scope.spawn(|| wait(client.put(leased_put("y", 0))).is_ok()),
+            scope.spawn(|| wait(client.watch("z").map(|_| true))),
+        ];
+        // Each task of the member reads the store within this time.
+        let end = Instant::now() + Duration::from_secs(3);
+        while Instant::now() < end {
+            assert_eq!(renew(&client, &[1]).unwrap(), [(1, 6000)]);
+        }
+        drop(held);
+        assert!(calls.into_iter().all(|call| call.join().unwrap()));
+    });
+    assert!(wait(watch.message()).is_ok());
 }
 
 #[test]
