@@ -17,6 +17,7 @@ use prost::Message;
 use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::oneshot::Receiver;
 use tokio::time::Instant;
 
 /// How many connections to a leader of etcd a batch may use. etcd's followers have no limit.
@@ -46,27 +47,28 @@ impl Renewer {
         };
         let member = &self.leader.member;
         let here = || async { decided(leases::renew(member, ids).await?).ok_or(Error::NotLeader) };
-        let there = || async { decided(self.forward(ids).await?).map(Ok) };
+        let there = || async { decided(self.forward(ids)?.await.ok()?).map(Ok) };
         self.leader.here_or_there(here, there).await
     }
 
     /// Makes one attempt to reset the time to live of leases whose renewals are still waiting for an answer.
-    pub(crate) async fn extend(self: &Arc<Self>, ids: &[i64]) {
+    ///
+    /// A follower returns the receiver of the leader's answer. Dropping it cancels a request that is still in the queue.
+    pub(crate) fn extend(self: &Arc<Self>, ids: &[i64]) -> Option<Receiver<Vec<i64>>> {
         let member = &self.leader.member;
-        match member.server.node.with_status(led) {
-            Some(term) => drop(leases::renew_in_memory(member, term, ids)),
-            None => drop(self.forward(ids).await),
-        }
+        let Some(term) = member.server.node.with_status(led) else { return self.forward(ids) };
+        drop(leases::renew_in_memory(member, term, ids));
+        None
     }
 
-    /// Asks the leader to renew leases. Returns the times to live of the first ones.
-    async fn forward(self: &Arc<Self>, ids: &[i64]) -> Option<Vec<i64>> {
+    /// Asks the leader to renew leases. The receiver gets the times to live of the first ones.
+    fn forward(self: &Arc<Self>, ids: &[i64]) -> Option<Receiver<Vec<i64>>> {
         let Pushed { answer, needs_sender } = self.queue.push(ids)?;
         if needs_sender {
             // A connection does not poll its calls while its client does not read. So a task sends.
             tokio::spawn(self.clone().send_renewals());
         }
-        answer.await.ok()
+        Some(answer)
     }
 
     async fn send_renewals(self: Arc<Self>) {

@@ -78,7 +78,7 @@ impl KeepAlive {
             sleep(FORWARDED_TIME_MAX).await;
         }
         // First extend the leases of the requests that did not fit into the batch.
-        let mut extended = self.ids.len().min(BATCH_IDS_MAX);
+        let (mut extended, mut unanswered) = (self.ids.len().min(BATCH_IDS_MAX), Vec::new());
         loop {
             poll_fn(|context| self.poll_requests(context, extended, WAITING_IDS_MAX)).await;
             if extended == self.ids.len() {
@@ -86,7 +86,12 @@ impl KeepAlive {
             }
             for ids in self.ids[extended..].chunks(BATCH_IDS_MAX) {
                 // The leader renews the leases as soon as it gets the request, even if its answer is late.
-                let _ = timeout(FORWARDED_TIME_MAX, self.renewer.extend(ids)).await;
+                if let Some(mut answer) = self.renewer.extend(ids)
+                    && timeout(FORWARDED_TIME_MAX, &mut answer).await.is_err()
+                {
+                    // The request may still wait for a connection, and must not be cancelled.
+                    unanswered.push(answer);
+                }
             }
             extended = self.ids.len();
         }
