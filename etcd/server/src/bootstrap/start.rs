@@ -140,7 +140,7 @@ impl Process {
 
 /// Runs the member once, and reports all its disk operations to `watch`.
 ///
-/// With `accepts_damage`, it also opens a database whose checksum is wrong. It then votes, and serves no client.
+/// With `accepts_damage`, it also opens a database whose checksum is wrong. It then votes, and serves no key.
 pub(super) fn run(
     config: &Config,
     watch: &Arc<DiskWatch>,

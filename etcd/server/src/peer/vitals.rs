@@ -74,12 +74,24 @@ impl Report {
 impl Peers<'_> {
     /// Asks the other members for their vitals. Returns the members for which `holds` returns true.
     pub(crate) async fn with_vitals(&self, holds: impl Fn(Vitals) -> bool) -> Vec<MemberId> {
-        let read = |response: Response<Bytes>| {
-            (response.status() == StatusCode::OK)
-                .then(|| Vitals::decode(response.into_body()).ok())?
+        let mut reports = self.reports(ANSWER_TIME_MIN).await;
+        reports.retain(|(_, report)| matches!(report, Report::Known(vitals) if holds(*vitals)));
+        reports.into_iter().map(|(id, _)| id).collect()
+    }
+
+    async fn reports(&self, time_max: Duration) -> Vec<(MemberId, Report)> {
+        let read = |id, response: Response<Bytes>| match response.status() {
+            StatusCode::NOT_FOUND => Some(Report::Lacking),
+            StatusCode::OK if self.is_from(id, &response) => {
+                Vitals::decode(response.into_body()).ok().map(Report::Known)
+            }
+            _ => None,
         };
-        let answers = self.ask(Request::get(VITALS).body(Bytes::new()), ANSWER_TIME_MIN).await;
-        answers.into_iter().filter_map(|(id, it)| holds(read(it?)?).then_some(id)).collect()
+        let report = |(id, answer): (_, Option<_>)| {
+            (id, answer.and_then(|it| read(id, it)).unwrap_or(Report::Silent))
+        };
+        let answers = self.ask(Request::get(VITALS).body(Bytes::new()), time_max).await;
+        answers.into_iter().map(report).collect()
     }
 }
 
@@ -92,16 +104,8 @@ impl Others {
     pub(super) async fn report(&self, id: MemberId) -> (MemberId, Report) {
         let (mut peers, config) = (self.peers(), self.member.server.node.config());
         peers.urls.retain(|other, _| *other == id);
-        let read = |response: Response<Bytes>| match response.status() {
-            StatusCode::NOT_FOUND => Some(Report::Lacking),
-            StatusCode::OK if peers.is_from(id, &response) => {
-                Vitals::decode(response.into_body()).ok().map(Report::Known)
-            }
-            _ => None,
-        };
         let time_max = (config.election_timeout() / 2).max(ANSWER_TIME_MIN);
-        let answers = peers.ask(Request::get(VITALS).body(Bytes::new()), time_max).await;
-        (id, answers.into_iter().find_map(|(_, it)| read(it?)).unwrap_or(Report::Silent))
+        peers.reports(time_max).await.pop().unwrap_or((id, Report::Silent))
     }
 
     /// Waits until these members have applied all committed entries. Returns those that have done so in time.

@@ -222,7 +222,7 @@ fn two_of_three_mend_themselves_at_their_start_from_a_member_that_is_behind() {
         flip_at(&cluster, number);
     }
     cluster[1].start(Program::Raftwire);
-    cluster[1].wait_for_log("as a voter that serves no client");
+    cluster[1].wait_for_log("as a voter that serves no key");
     cluster.start_member(3);
     cluster[2].start(Program::Raftwire);
     assert_two_mend(&cluster);

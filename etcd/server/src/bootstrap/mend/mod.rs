@@ -3,8 +3,8 @@
 //! The log stays as it is. So the member keeps its id, its vote, and each entry that it has acknowledged. The copy may
 //! have later entries than the log, as etcd's database may after a kill. The leader sends those again.
 //!
-//! A starting member that gets no copy opens its damaged file, so that the others have its vote. It serves no client,
-//! and keeps asking for a copy like a member that has found damage while it runs.
+//! A starting member opens its damaged file, so that it can vote and forward renewals during the transfer. It then asks
+//! for a copy like a member that has found damage while it runs. Only if the file cannot be opened does a stopped member ask.
 //!
 //! ```text
 //! staged   the file of the copy, and how it takes the place of the database
@@ -70,6 +70,8 @@ pub(super) enum MendError {
     NoMajority,
     #[error("the healthy members are no majority. Start member {0}")]
     Absent(MemberId),
+    #[error("it fetches its copy while it runs")]
+    VotesFirst,
     #[error("it knows no other member")]
     Alone,
     #[error("no healthy member gives a copy: {0}")]
@@ -85,9 +87,9 @@ pub(super) enum MendError {
 }
 
 impl MendError {
-    /// Returns whether mending failed because of the other members. In that case they may need this member's vote.
+    /// Returns whether the others lack a quorum or are sick, so that they need this member's vote.
     pub(super) const fn is_about_others(&self) -> bool {
-        matches!(self, Self::NoMajority | Self::Absent(_) | Self::NoCopy(_) | Self::BadCopy(_))
+        matches!(self, Self::NoMajority | Self::Absent(_))
     }
 }
 
@@ -97,9 +99,12 @@ impl MendError {
 pub(super) async fn await_copy(config: &Config, assembly: &Assembly) -> Staged {
     let (mut pause, mut logged) = (PAUSE, String::new());
     await_damage(config, &assembly.member).await;
+    if !assembly.member.is_suspect {
+        // Meanwhile a leader hands over.
+        sleep(pause).await;
+    }
     let keeps_log = &assembly.member.server.node.machine().keeps_log;
     loop {
-        sleep(pause).await;
         let attempt = async {
             check_allowed(config)?;
             check_peers(assembly).await?;
@@ -120,6 +125,7 @@ pub(super) async fn await_copy(config: &Config, assembly: &Assembly) -> Staged {
         if std::mem::replace(&mut logged, error.to_string()) != logged {
             warn!("this member cannot mend itself: {error}");
         }
+        sleep(pause).await;
     }
 }
 
@@ -259,7 +265,7 @@ fn check_allowed(config: &Config) -> Result<(), MendError> {
 
 /// Replaces the database of a stopped member. Uses the `fetched` copy if that is still valid.
 ///
-/// If the member `can_vote` with its damaged file, this asks the others only once, because they may be waiting for that vote.
+/// If the member `can_vote` with its damaged file, this fetches nothing, and the error says whether the member shall start.
 pub(super) async fn run(
     config: &Config,
     fetched: Option<Staged>,
@@ -294,6 +300,9 @@ async fn fetch_while_stopped(
     if known.is_empty() {
         return Err(MendError::Alone);
     }
+    if can_vote && allowed.is_ok() {
+        return Err(MendError::VotesFirst);
+    }
     let ports = Ports::open_stopped(config, true).map_err(io::Error::other)?;
     let request = CopyRequest::new(MemberId(log.owner.member))?;
     let (asked, client) = (request.clone(), &ports.peer_client());
@@ -304,11 +313,9 @@ async fn fetch_while_stopped(
     if can_vote {
         // Even a member that must not mend itself shall vote if the others lack a quorum, or one of them is sick.
         let peers = fetcher.find_peers(&known).await?;
-        if allowed.is_err() && !peers.with_vitals(|it| !it.is_well).await.is_empty() {
+        if !peers.with_vitals(|it| !it.is_well).await.is_empty() {
             return Err(MendError::NoMajority);
         }
-        allowed?;
-        return fetcher.fetch(&known).await;
     }
     allowed?;
     let mut had_bad_copy = false;

@@ -1,6 +1,6 @@
 //! A member replaces its damaged database with a copy from a healthy member, but only where that is safe.
 
-use super::calls::{exists, put, status};
+use super::calls::{exists, grant, put, renew, status};
 use super::damage::{
     RIGHT, WRONG, erase_checksums, flip, flip_text, forbid_mending, restart_with_wrong_value, run,
 };
@@ -231,6 +231,27 @@ fn a_removed_member_gets_no_further_part_of_a_copy() {
     });
 }
 
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_member_that_is_damaged_at_its_start_forwards_renewals_during_the_transfer() {
+    run_seeds(2, |_| {
+        run(3, "", async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let host = followers[0];
+            grant(&mut Client::at(cluster, leader.number), 7, 60).await;
+            host.kill();
+            begin_slow_transfer(host).await;
+            let client = &mut Client::at(cluster, host.number);
+            while renew(client, 7).await.is_err() {
+                sleep(ms(5)).await;
+            }
+            assert!(has_kept_its_file(host), "the renewal has waited for the copy");
+            assert!(client.read("account", "").await.is_err());
+            Box::pin(await_mended(cluster, host)).await;
+        });
+    });
+}
+
 /// Makes the value that `flip` changes an old revision, which no read of current keys returns.
 async fn supersede(cluster: &'static Cluster) {
     put(&mut Client::at(cluster, roles(cluster).0.number), "account", 0).await.unwrap();
@@ -383,7 +404,7 @@ fn a_damaged_member_that_must_not_mend_itself_lets_another_one_mend() {
 
 #[test]
 #[ignore = "it is slow without optimisation"]
-fn members_that_vote_with_a_damaged_file_answer_no_call_and_revoke_no_lease() {
+fn members_that_vote_with_a_damaged_file_change_no_member_and_revoke_no_lease() {
     run_seeds(2, |_| {
         run(3, "", async |cluster| {
             let (leader, followers) = roles(cluster);
