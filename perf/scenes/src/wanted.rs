@@ -6,10 +6,14 @@ use crate::scene::{Event, Files, Kind, Scene};
 /// The arguments are a scene, and a difference that was found in that scene.
 type Covers = fn(&Scene, &Difference) -> bool;
 
-const WANTED: [(&str, Covers); 3] = [
+const WANTED: [(&str, Covers); 4] = [
     ("a leader whose log hangs ends the watches that ask for a leader", hung_leader_ends_watches),
+    (
+        "a leader whose log hangs renews no lease for a follower that hangs too",
+        hung_leader_is_silent,
+    ),
     ("a stream that is silent for 5 s ends", silent_stream_ends),
-    ("a damaged member answers no call until it is mended", damaged_member_refuses),
+    ("a damaged member serves no key until it is mended", damaged_member_refuses),
 ];
 
 /// Returns the name of the row that covers a difference.
@@ -18,13 +22,39 @@ pub(crate) fn row(scene: &Scene, difference: &Difference) -> Option<&'static str
 }
 
 fn hung_leader_ends_watches(scene: &Scene, Difference { key, .. }: &Difference) -> bool {
-    let hangs =
-        |it: &Event| it.member == 0 && matches!(it.kind, Kind::Stall(Files::Log | Files::All));
+    let hangs = |it: &Event| it.member == 0 && stalls_log(it);
     let has_ended = key.call == "watch" && key.measure == Measure::Failed && may_use(key, 0);
     has_ended
         && scene.members > 1
         && scene.load.watches_require_leader
         && scene.events.iter().any(hangs)
+}
+
+/// Covers the renewals at a follower whose log hangs together with the leader's. A healthy follower elects another leader.
+fn hung_leader_is_silent(scene: &Scene, difference: &Difference) -> bool {
+    let Difference { key, worse, better, .. } = difference;
+    let [one, other] = &scene.events[..] else { return false };
+    let overlap = one.at < other.at + other.length && other.at < one.at + one.length;
+    let follower = one.member.max(other.member);
+    let is_covered = match key.measure {
+        // This figure counts clients. Each one that may use the follower can lose its lease.
+        Measure::LostLeases if key.client.is_empty() => {
+            *worse <= better + 2 + u64::from(scene.load.balancer.is_some())
+        }
+        Measure::LostLeases => true,
+        Measure::Failed | Measure::Longest => key.call.contains("renewal"),
+        _ => false,
+    };
+    let both_hang = stalls_log(one) && stalls_log(other) && overlap;
+    both_hang
+        && one.member.min(other.member) == 0
+        && follower > 0
+        && is_covered
+        && may_use(key, follower)
+}
+
+const fn stalls_log(event: &Event) -> bool {
+    matches!(event.kind, Kind::Stall(Files::Log | Files::All))
 }
 
 /// Covers the writes that a follower has forwarded before it misses its leader, which takes at most 2 s.
@@ -81,6 +111,21 @@ mod tests {
         for (name, _) in WANTED {
             assert!(page.contains(&format!("| {name} |")), "{name}");
         }
+    }
+
+    #[test]
+    fn two_hung_logs_excuse_only_the_renewals_at_the_hung_follower() {
+        let drawn = Scene::draw(0);
+        let is_wanted = |members: [usize; 2], client, call| {
+            let (kind, length) = (Kind::Stall(Files::Log), std::time::Duration::from_secs(9));
+            let events = members.map(|member| Event { member, kind, length, ..drawn.events[0] });
+            let scene = Scene { members: 5, events: events.into(), ..Scene::draw(0) };
+            let found = worse(&[failing(client, call, 9)], &[failing(client, call, 0)]);
+            hung_leader_is_silent(&scene, &found[0])
+        };
+        assert!(is_wanted([2, 0], "m2", "renewal") && is_wanted([0, 2], "all", "renewal"));
+        assert!(!is_wanted([2, 0], "m2", "put") && !is_wanted([2, 0], "m1", "renewal"));
+        assert!(!is_wanted([2, 1], "m2", "renewal") && !is_wanted([0, 0], "m0", "renewal"));
     }
 
     #[test]
