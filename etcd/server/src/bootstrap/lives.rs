@@ -2,7 +2,6 @@
 
 use super::cluster::ClusterError;
 use super::data_dir::wal_dir;
-use super::mend::MendError;
 use super::room::Room;
 use super::start::{self, Process, StartError, raise_file_limit};
 use super::threads::ClientThreads;
@@ -123,7 +122,7 @@ fn run(config: &mut Config) -> Result<(), StartError> {
 
 /// Waits for free disk space or replaces the database, so that the member can restart.
 ///
-/// If the member has no copy yet, this may set `accepts_damage`, so that the next start opens the damaged database.
+/// If the member gets no copy, this may set `accepts_damage`, so that the next start opens the damaged database.
 /// If that was already tried and has failed, this returns the error with which the process exits.
 async fn cure(
     config: &Config,
@@ -151,13 +150,6 @@ async fn cure(
             let can_vote = !std::mem::take(accepts_damage) || copy.is_some();
             match Box::pin(mend::run(config, copy, can_vote)).await {
                 Ok(()) => Ok(()),
-                Err(MendError::VotesFirst) => {
-                    info!(
-                        "this member tries to start as a voter that serves no key, and then fetches a copy"
-                    );
-                    *accepts_damage = true;
-                    Ok(())
-                }
                 Err(why) if can_vote && why.is_about_others() => {
                     warn!(
                         "this member cannot mend itself: {why}. It tries to start as a voter that serves no key"

@@ -20,7 +20,10 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
+
+/// A thread for clients may wait this long for the store's lock.
+const SHORT_LOCK: Duration = Duration::from_millis(10);
 
 /// What the services, the peers and the tasks of one member share.
 #[derive(Debug)]
@@ -216,10 +219,14 @@ impl Member {
     ///
     /// Otherwise that read would block the thread, and with it the renewals of all its clients.
     pub(crate) async fn await_unlocked(&self) {
-        if self.store().is_locked_for_long() {
-            let store = self.store().clone();
+        while self.store().is_locked_for_long() {
+            let (store, begin) = (self.store().clone(), Instant::now());
             // The box keeps the future of each call small. The wait fails only when the member stops.
             let _ = Box::pin(self.budgets.lock_waits.run(move || store.key_count())).await;
+            // Behind a series of short writes, the caller might never find the lock free.
+            if begin.elapsed() < SHORT_LOCK {
+                return;
+            }
         }
     }
 

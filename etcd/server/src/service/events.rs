@@ -37,6 +37,17 @@ impl Events {
         self.reading.is_none().then_some(&self.stream)
     }
 
+    /// Starts to wait if a slow write keeps the store locked. Returns whether it has.
+    pub(super) fn defer_to_writer(&mut self) -> bool {
+        let defers = self.reading.is_none() && self.member.store().is_locked_for_long();
+        if defers {
+            let member = self.member.clone();
+            let unlocked = async move { member.await_unlocked().await };
+            self.reading = Some(unlocked.map(|()| Ok(None)).boxed());
+        }
+        defers
+    }
+
     /// Returns the next response. Returns `None` when a read on another thread has ended without one.
     pub(super) fn poll_step(
         &mut self,
@@ -53,10 +64,7 @@ impl Events {
                 self.reading = Some(sleep(HISTORY_PAUSE).map(|()| Ok(None)).boxed());
                 continue;
             }
-            if self.member.store().is_locked_for_long() {
-                let member = self.member.clone();
-                let unlocked = async move { member.await_unlocked().await };
-                self.reading = Some(unlocked.map(|()| Ok(None)).boxed());
+            if self.defer_to_writer() {
                 continue;
             }
             if let response @ Some(_) = ready!(self.stream.poll_cached(context))? {

@@ -197,6 +197,7 @@ pub(super) async fn wait_for_compaction(member: &Member) -> Result<(), Error> {
         if tokio::time::timeout(COMPACTION_POLL, member.server.node.ended()).await.is_ok() {
             return Err(Error::Stopped);
         }
+        member.await_unlocked().await;
     }
     // The pages are free only once the last removals are in the file.
     let store = member.store().clone();

@@ -86,7 +86,7 @@ macro_rules! methods {
             served_by: ServedBy::$served_by,
             priority: Priority::$priority,
             run: |services, caller, input| Box::pin(async move {
-                // A renewal needs no key of this member. So it goes on while the store is locked or damaged.
+                // Only the leader decides about a renewal. So this member passes it on while its store is locked or damaged.
                 if const { !matches!($name.as_bytes(), b"LeaseKeepAlive") } {
                     // `Status` and the health checks show the damage to the operator.
                     if const { !matches!($name.as_bytes(), b"Status") && !matches!($service.as_bytes(), b"grpc.health.v1.Health") } {

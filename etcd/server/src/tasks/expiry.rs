@@ -58,6 +58,7 @@ pub(super) async fn run(member: &Member, others: &Others) {
         let Some(term) = term else { continue };
         // A new leader must have all leases of the one before.
         if timed_term.is_none() && confirm_term(member, term).await.is_ok() {
+            member.await_unlocked().await;
             store.start_leases_with(term, || machine.now(), leases::extension(node.config()));
             timed_term = Some(term);
         }

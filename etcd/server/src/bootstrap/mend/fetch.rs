@@ -4,8 +4,8 @@
 //! A damaged member that runs is counted too: if its current keys match the copy, its damage is elsewhere in the file.
 //!
 //! The comparison does not cover old revisions. So the member prefers a sender whose file has checksums.
-//! A member that has started with a damaged file is counted only if the sender has checksums. Otherwise two files with the
-//! same damage could confirm each other.
+//! A member that has started with a damaged file is counted only if the sender has checksums, and no member has other keys.
+//! Otherwise two files with the same damage could confirm each other.
 
 use super::{MendError, PAUSE, SPARE_BYTES, Staged};
 use crate::bootstrap::data_dir::snap_dir;
@@ -89,7 +89,14 @@ impl Fetcher<'_> {
                     );
                     received?;
                     let is_suspect = self.member.is_some_and(|it| it.is_suspect);
-                    hashes.running.extend(own.filter(|_| !is_suspect || verified.contains(&id)));
+                    let counts = |(_, own): &(_, Running)| {
+                        let differs = |(_, it): &(_, Running)| {
+                            it.hash().is_some_and(|it| Some(it) != own.hash())
+                        };
+                        !is_suspect || verified.contains(&id) && !hashes.running.iter().any(differs)
+                    };
+                    let own = own.filter(counts);
+                    hashes.running.extend(own);
                     return self.check(&copy, &hashes).map(|()| copy);
                 }
                 Err(error) => refusals.push(format!("{id}: {error}")),
@@ -101,6 +108,7 @@ impl Fetcher<'_> {
     async fn own_hash(&self, revision: i64) -> Option<(MemberId, Running)> {
         let member = self.member?;
         member.read().await.ok()?;
+        member.await_unlocked().await;
         let hash = member.store().running_hash(revision);
         Some((member.id, Running::Hash { hash, revision: None }))
     }

@@ -3,8 +3,8 @@
 //! The log stays as it is. So the member keeps its id, its vote, and each entry that it has acknowledged. The copy may
 //! have later entries than the log, as etcd's database may after a kill. The leader sends those again.
 //!
-//! A starting member opens its damaged file, so that it can vote and forward renewals during the transfer. It then asks
-//! for a copy like a member that has found damage while it runs. Only if the file cannot be opened does a stopped member ask.
+//! A starting member that gets no copy at once opens its damaged file, so that it can vote and forward renewals. It serves
+//! no key, and keeps asking for a copy like a member that has found damage while it runs.
 //!
 //! ```text
 //! staged   the file of the copy, and how it takes the place of the database
@@ -42,6 +42,8 @@ use tracing::warn;
 /// How many times a stopped member asks for a copy. The attempts last longer than an election.
 const ATTEMPTS: u32 = 4;
 const PAUSE: Duration = Duration::from_secs(1);
+/// How long a starting member fetches a copy with closed ports. A longer wait could cost its clients a lease of a few seconds.
+const STOPPED_TIME_MAX: Duration = Duration::from_millis(500);
 /// A running member doubles the pause after each failed transfer, up to this time.
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 /// The time between two checks whether the operator has removed the damaged file.
@@ -70,8 +72,8 @@ pub(super) enum MendError {
     NoMajority,
     #[error("the healthy members are no majority. Start member {0}")]
     Absent(MemberId),
-    #[error("it fetches its copy while it runs")]
-    VotesFirst,
+    #[error("the copy has not arrived within a moment. The member will ask again while it runs")]
+    Slow,
     #[error("it knows no other member")]
     Alone,
     #[error("no healthy member gives a copy: {0}")]
@@ -87,9 +89,12 @@ pub(super) enum MendError {
 }
 
 impl MendError {
-    /// Returns whether the others lack a quorum or are sick, so that they need this member's vote.
+    /// Returns whether mending failed because of the other members. In that case they may need this member's vote.
     pub(super) const fn is_about_others(&self) -> bool {
-        matches!(self, Self::NoMajority | Self::Absent(_))
+        matches!(
+            self,
+            Self::NoMajority | Self::Absent(_) | Self::NoCopy(_) | Self::BadCopy(_) | Self::Slow
+        )
     }
 }
 
@@ -99,11 +104,9 @@ impl MendError {
 pub(super) async fn await_copy(config: &Config, assembly: &Assembly) -> Staged {
     let (mut pause, mut logged) = (PAUSE, String::new());
     await_damage(config, &assembly.member).await;
-    if !assembly.member.is_suspect {
-        // Meanwhile a leader hands over.
-        sleep(pause).await;
-    }
     let keeps_log = &assembly.member.server.node.machine().keeps_log;
+    // A member that was damaged at its start has waited already.
+    sleep(if assembly.member.is_suspect { PAUSE / 10 } else { PAUSE }).await;
     loop {
         let attempt = async {
             check_allowed(config)?;
@@ -140,6 +143,7 @@ pub(super) async fn await_restart(assembly: &Assembly) -> &'static str {
     loop {
         sleep(PAUSE).await;
         if member.is_suspect {
+            member.await_unlocked().await;
             if !member.store().is_suspect() {
                 return "a leader's snapshot has replaced its damaged database";
             }
@@ -265,7 +269,7 @@ fn check_allowed(config: &Config) -> Result<(), MendError> {
 
 /// Replaces the database of a stopped member. Uses the `fetched` copy if that is still valid.
 ///
-/// If the member `can_vote` with its damaged file, this fetches nothing, and the error says whether the member shall start.
+/// If the member `can_vote` with its damaged file, this asks the others only once, because they may be waiting for that vote.
 pub(super) async fn run(
     config: &Config,
     fetched: Option<Staged>,
@@ -300,9 +304,6 @@ async fn fetch_while_stopped(
     if known.is_empty() {
         return Err(MendError::Alone);
     }
-    if can_vote && allowed.is_ok() {
-        return Err(MendError::VotesFirst);
-    }
     let ports = Ports::open_stopped(config, true).map_err(io::Error::other)?;
     let request = CopyRequest::new(MemberId(log.owner.member))?;
     let (asked, client) = (request.clone(), &ports.peer_client());
@@ -310,12 +311,20 @@ async fn fetch_while_stopped(
     let _probes = ports.answer_sick(Sickness::Damaged)?;
     let (owner, commit) = (log.owner, log.commit);
     let fetcher = Fetcher { config, owner, commit, client, request, member: None };
-    if can_vote {
-        // Even a member that must not mend itself shall vote if the others lack a quorum, or one of them is sick.
-        let peers = fetcher.find_peers(&known).await?;
-        if !peers.with_vitals(|it| !it.is_well).await.is_empty() {
-            return Err(MendError::NoMajority);
+    if can_vote && allowed.is_ok() {
+        // A running member needs memory for the indexes of both files.
+        let file_bytes = config.world.disk().open_to_read(&dir.database)?.length()?;
+        if config.host.memory_bytes.is_some_and(|limit| file_bytes > limit / 4) {
+            return fetcher.fetch(&known).await;
         }
+        return timeout(STOPPED_TIME_MAX, fetcher.fetch(&known))
+            .await
+            .unwrap_or(Err(MendError::Slow));
+    }
+    // Even a member that must not mend itself shall vote if the others lack a quorum, or one of them is sick.
+    if can_vote && !fetcher.find_peers(&known).await?.with_vitals(|it| !it.is_well).await.is_empty()
+    {
+        return Err(MendError::NoMajority);
     }
     allowed?;
     let mut had_bad_copy = false;

@@ -6,11 +6,12 @@ use futures_util::{FutureExt, StreamExt, stream};
 use raftwire_etcd::kv::Operation;
 use raftwire_etcd::messages::*;
 use raftwire_memberkit::client::Client;
+use raftwire_memberkit::requests::watch_request;
 use raftwire_mvcc::Store;
-use raftwire_mvcc::messages::{DeleteRangeRequest, RangeRequest};
+use raftwire_mvcc::messages::{DeleteRangeRequest, RangeRequest, WatchResponse};
 use std::sync::mpsc::channel;
 use std::thread::{self, Scope};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::mpsc::unbounded_channel;
 
 /// Keeps all writers out of the store until the result is dropped. The lease 1 must have a key.
@@ -74,26 +75,33 @@ fn a_backlog_delays_no_renewal_and_hides_no_revocation() {
 #[test]
 fn no_task_and_no_other_call_delays_a_renewal_while_the_store_is_locked() {
     let (cluster, client) = start_quietly();
-    let store = cluster[1].server().node.machine().store().clone();
-    let mut watch = wait(client.watch("x"));
+    let node = cluster[1].server().node;
+    let store = node.machine().store();
+    let (sender, mut requests) = unbounded_channel();
+    sender.send(watch_request("x", 0)).unwrap();
+    let requests = stream::poll_fn(move |context| requests.poll_recv(context));
+    let mut watch = wait(client.try_open::<_, WatchResponse>("Watch/Watch", requests)).unwrap();
     thread::scope(|scope| {
-        let held = hold_up(scope, &store, &cluster[2]);
+        let held = hold_up(scope, store, &cluster[2]);
         until_true("the deletion waits", || store.is_locked_for_long());
+        sender.send(watch_request("w", 0)).unwrap();
         let read = RangeRequest { key: "key".into(), serializable: true, ..Default::default() };
         let calls = [
             scope.spawn(|| wait(client.read(read)).is_ok()),
             scope.spawn(|| wait(client.put(leased_put("y", 0))).is_ok()),
             scope.spawn(|| wait(client.watch("z").map(|_| true))),
         ];
-        // Each task of the member reads the store within this time.
-        let end = Instant::now() + Duration::from_secs(3);
-        while Instant::now() < end {
+        // Each task of the member reads the store within three seconds.
+        let end = node.ticks() + 3000 / u64::try_from(node.config().tick.as_millis()).unwrap();
+        while node.ticks() < end {
             assert_eq!(renew(&client, &[1]).unwrap(), [(1, 6000)]);
         }
         drop(held);
         assert!(calls.into_iter().all(|call| call.join().unwrap()));
     });
-    assert!(wait(watch.message()).is_ok());
+    for _ in 0..2 {
+        until_true("a watch is created", || wait(watch.message()).unwrap().unwrap().created);
+    }
 }
 
 #[test]

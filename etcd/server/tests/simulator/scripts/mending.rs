@@ -65,6 +65,8 @@ fn a_member_mends_itself_under_load_and_keeps_its_id() {
                 _ => {
                     host.kill();
                     flip(host);
+                    // With far members, the member starts as a voter before it has the copy.
+                    network::with(|it| it.latency = it.latency.max(ms(50 * (case.seed % 2))));
                 }
             }
             // A mended member must need no supervisor.
@@ -136,10 +138,28 @@ fn a_member_takes_no_copy_that_the_majority_does_not_confirm() {
             hosts[0].kill();
             flip(hosts[0]);
             restart_with_wrong_value(hosts[1]);
-            await_words(1, "no majority has confirmed its hash").await;
+            // Count at once, because the member asks again when it runs as a voter.
+            while times_told(1, "no majority has confirmed its hash") == 0 {
+                sleep(ms(1)).await;
+            }
             let copies: usize = (2..=3).map(|host| times_told(host, "sending a copy")).sum();
             assert_eq!(copies, 1, "one start has fetched several copies");
             assert!(file_has(hosts[0], "", WRONG) && !file_has(hosts[0], ".damaged", WRONG));
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_voter_with_a_damaged_file_confirms_no_copy_that_another_member_contradicts() {
+    run_seeds(4, |_| {
+        run(3, "", async |cluster| {
+            let hosts = cluster.hosts();
+            hosts[0].kill();
+            flip(hosts[0]);
+            restart_with_wrong_value(hosts[1]);
+            sleep(ms(40_000)).await;
+            assert!(has_kept_its_file(hosts[0]) && !file_has(hosts[2], "", WRONG));
         });
     });
 }
@@ -220,12 +240,17 @@ fn a_removed_member_gets_no_further_part_of_a_copy() {
             let host = followers[0];
             let id = status(cluster, host).await.header.unwrap().member_id;
             host.kill();
+            // A running member would stop at its removal. So it must not be able to open its file.
+            let mut file = host.drive.disk().open(Path::new(DATABASE)).unwrap();
+            file.write_durably_at(&[0x55; 8192], 0).unwrap();
+            network::with(|it| it.latency = ms(200));
+            await_words(host.number, "as a voter").await;
             begin_slow_transfer(host).await;
             hang(host, Area::State, ms(1000));
             host.is_leaving.set(true);
             let client = &mut Client::at(cluster, leader.number);
             client.command("Cluster/MemberRemove", &MemberIdRequest { id }).await.unwrap();
-            await_words(host.number, "cannot mend itself").await;
+            await_words(host.number, "Try to change that before you replace the member").await;
             assert!(!file_has(host, ".damaged", WRONG));
         });
     });
@@ -240,7 +265,8 @@ fn a_member_that_is_damaged_at_its_start_forwards_renewals_during_the_transfer()
             let host = followers[0];
             grant(&mut Client::at(cluster, leader.number), 7, 60).await;
             host.kill();
-            begin_slow_transfer(host).await;
+            network::with(|it| it.latency = ms(60));
+            flip(host);
             let client = &mut Client::at(cluster, host.number);
             while renew(client, 7).await.is_err() {
                 sleep(ms(5)).await;
