@@ -27,6 +27,15 @@ fn lock<'scope>(scope: &'scope Scope<'scope, '_>, store: &'scope Store) -> impl 
     unlock
 }
 
+/// Makes the member commit its store now. A commit that met the test's lock would wait for it, and stop raft's thread.
+fn commit_now(member: &Local) {
+    let node = member.server().node;
+    until_true("a snapshot has all entries", || {
+        node.snapshot_now();
+        node.with_status(|status| status.snapshot_index == status.last_index)
+    });
+}
+
 /// Returns a cluster whose store can be locked, and a client of its leader.
 fn start_quietly() -> (Cluster<Local>, Client) {
     let (cluster, _) = start();
@@ -45,11 +54,12 @@ fn start_quietly() -> (Cluster<Local>, Client) {
 fn hold_up<'scope>(
     scope: &'scope Scope<'scope, '_>,
     store: &'scope Store,
-    follower: &Local,
+    cluster: &Cluster<Local>,
 ) -> impl Sized + use<> {
-    let revision = store.revision();
+    let (follower, revision) = (&cluster[2], store.revision());
     propose(follower, &Operation::Put(leased_put("x", 0)));
     until_true("the leader has the key", || store.revision() > revision);
+    commit_now(&cluster[1]);
     let locked = lock(scope, store);
     // The deletion of a range does not run on raft's thread.
     let range = DeleteRangeRequest { key: "x".into(), range_end: "y".into(), ..Default::default() };
@@ -62,7 +72,7 @@ fn a_backlog_delays_no_renewal_and_hides_no_revocation() {
     let (cluster, at_leader) = start_quietly();
     let (at_follower, node) = (serve(&cluster[2], LONG), cluster[1].server().node);
     thread::scope(|scope| {
-        let _held = hold_up(scope, node.machine().store(), &cluster[2]);
+        let _held = hold_up(scope, node.machine().store(), &cluster);
         propose(&cluster[2], &Operation::LeaseRevoke(LeaseRevokeRequest { id: 2 }));
         let before = node.ticks();
         until_true("an election timeout has passed", || node.ticks() > before + 15);
@@ -82,7 +92,7 @@ fn no_task_and_no_other_call_delays_a_renewal_while_the_store_is_locked() {
     let requests = stream::poll_fn(move |context| requests.poll_recv(context));
     let mut watch = wait(client.try_open::<_, WatchResponse>("Watch/Watch", requests)).unwrap();
     thread::scope(|scope| {
-        let held = hold_up(scope, store, &cluster[2]);
+        let held = hold_up(scope, store, &cluster);
         until_true("the deletion waits", || store.is_locked_for_long());
         sender.send(watch_request("w", 0)).unwrap();
         let read = RangeRequest { key: "key".into(), serializable: true, ..Default::default() };
@@ -119,7 +129,7 @@ fn a_renewal_counts_although_an_earlier_answer_of_its_stream_waits() {
         let requests = stream::poll_fn(move |context| ids.poll_recv(context));
         let requests = requests.map(|id| LeaseKeepAliveRequest { id });
         let mut responses = thread::scope(|scope| {
-            let held = hold_up(scope, store, &cluster[2]);
+            let held = hold_up(scope, store, &cluster);
             propose(&cluster[2], &Operation::LeaseGrant(LeaseGrantRequest { id: new, ttl: 8000 }));
             sender.send(new).unwrap();
             let responses = scope.spawn(|| wait(client.try_open("Lease/LeaseKeepAlive", requests)));
@@ -147,6 +157,7 @@ fn forwarded_requests_stop_neither_raft_nor_renewals() {
         let before = node.ticks();
         until_true("raft ticks", || node.ticks() > before + 2);
     };
+    commit_now(&cluster[1]);
     thread::scope(|scope| {
         let _locked = lock(scope, node.machine().store());
         // New readers wait behind a writer.
