@@ -31,6 +31,12 @@ pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin + 'static {
     #[doc(hidden)]
     fn carrier(&self) -> Option<&TcpStream>;
 
+    /// Returns the same socket as [`carrier`](Self::carrier).
+    #[doc(hidden)]
+    fn carrier_mut(&mut self) -> Option<&mut TcpStream> {
+        None
+    }
+
     /// Returns whether the type of this socket is known to be TLS.
     #[doc(hidden)]
     fn has_tls(&self) -> bool {
@@ -55,6 +61,19 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Socket for S {
         self.as_tcp()
     }
 
+    fn carrier_mut(&mut self) -> Option<&mut TcpStream> {
+        let any: &mut dyn Any = self;
+        #[cfg(feature = "tls-no-provider")]
+        if any.is::<crate::tls::TlsStream<BoxSocket>>() {
+            let stream = any.downcast_mut::<crate::tls::TlsStream<BoxSocket>>()?;
+            return (**stream.get_mut().0).carrier_mut();
+        }
+        if any.is::<BufReader<BoxSocket>>() {
+            return (**any.downcast_mut::<BufReader<BoxSocket>>()?.get_mut()).carrier_mut();
+        }
+        any.downcast_mut()
+    }
+
     #[cfg(feature = "tls-no-provider")]
     fn has_tls(&self) -> bool {
         use tokio_rustls::{TlsStream, client, server};
@@ -77,6 +96,18 @@ pub(crate) const TLS_SETTING: &str = match cfg!(feature = "tls-no-provider") {
 #[cfg(feature = "tls-no-provider")]
 pub(crate) fn below_tls(socket: BoxSocket) -> BoxSocket {
     Box::new(BufReader::with_capacity(64 << 10, socket))
+}
+
+/// Lets the current runtime wait for the events of a TCP socket that belongs to another one. Does nothing outside of Unix.
+pub(crate) fn register_here(socket: &mut BoxSocket) {
+    // After an error the socket still works, but depends on its former runtime.
+    if cfg!(unix)
+        && let Some(old) = (**socket).carrier_mut()
+        && let Ok(copy) = SockRef::from(&*old).try_clone()
+        && let Ok(new) = TcpStream::from_std(copy.into())
+    {
+        *old = new;
+    }
 }
 
 /// Sets [`SocketOptions::unsent_bytes`].

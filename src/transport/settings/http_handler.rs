@@ -9,6 +9,7 @@ use std::fmt;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use tokio::runtime::Handle;
 
 /// Answers the requests on the peer port that are not for raft, such as `/version` and `/members`.
 ///
@@ -41,6 +42,19 @@ pub trait HttpHandler: Send + Sync + 'static {
     ///
     /// After [`Timeouts::head`](crate::transport::Timeouts::head) the future is dropped, and the client gets 503.
     fn answer(&self, request: HttpRequest) -> ResponseFuture;
+
+    /// Names another runtime for the requests of members to `target`. It must always be the same one, with I/O and time.
+    ///
+    /// The connection stays on that runtime until it gets another kind of request. On Unix, the later requests of a TCP
+    /// connection are then answered even while the transport's thread is blocked.
+    ///
+    /// [`answer`](Self::answer) and the events about the connection run there too. If that runtime is blocked, the connection
+    /// may outlive the stop of the transport.
+    #[doc(hidden)]
+    fn runtime(&self, target: &str) -> Option<Handle> {
+        let _ = target;
+        None
+    }
 }
 
 /// The response of an [`HttpHandler`].

@@ -15,6 +15,8 @@ mod dialing;
 mod duplex;
 mod environment_proxy;
 mod etcd_2;
+#[cfg(unix)]
+mod excursions;
 mod faults;
 mod full_disk;
 mod groups;

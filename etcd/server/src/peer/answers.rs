@@ -19,6 +19,7 @@ use raftwire_mvcc::Error as StoreError;
 use serde_json::json;
 use std::io;
 use std::sync::{Arc, OnceLock, Weak};
+use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tracing::{debug, error};
 
@@ -63,6 +64,12 @@ impl HttpHandler for PeerHandler {
             let response = task.join_next().await.and_then(Result::ok).flatten();
             response.unwrap_or_else(|| HttpResponse::error(503, "the member is starting"))
         })
+    }
+
+    /// Keeps the connections for renewals off raft's thread, so that a renewal does not wait for a sync of the log.
+    fn runtime(&self, target: &str) -> Option<Handle> {
+        let Attached { thread, .. } = self.0.get()?.as_ref().ok()?;
+        [RENEW_MANY, KEEP_ALIVE].contains(&target).then(|| thread.handle().clone())
     }
 }
 

@@ -18,6 +18,7 @@ use raftwire_consensus::json::MemberJson;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
+use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
 
 /// How long a list of members waits for the replay of the log. The member that asks waits for 1 s.
@@ -81,6 +82,10 @@ impl HttpHandler for ListingHandler {
             true => Box::pin(self.clone().list(request)),
             false => self.inner.answer(request),
         }
+    }
+
+    fn runtime(&self, target: &str) -> Option<Handle> {
+        self.inner.runtime(target)
     }
 }
 

@@ -3,6 +3,7 @@
 //!
 //! `http_server.rs` parses the requests, and `route.rs` checks them. Neither does I/O.
 
+use super::excursion::Place;
 use super::http_server::{HttpServer, Refusal, Request, Step, http_date};
 use super::message_request::MessageReceiver;
 use super::posted::{CODEC_LIMITS, Origin, explain_undecodable};
@@ -20,7 +21,7 @@ use crate::transport::connections::receive::read_pushed;
 use crate::transport::connections::remotes::claim;
 use crate::transport::net::body::{BodyReader, BodyTimeout};
 use crate::transport::net::receipts::POSTED_BYTES_MIN;
-use crate::transport::net::socket::write_all;
+use crate::transport::net::socket::{register_here, write_all};
 use crate::transport::peer::contact::Claim;
 use crate::transport::protocol::response::{HttpResponse, write_calls_head, write_push_head};
 use crate::transport::protocol::snapshot_part::{PartKind, SNAPSHOT, WAITS};
@@ -44,9 +45,22 @@ use tokio::time::{Instant, timeout};
 pub(crate) async fn serve_connection<M: TransportMessage>(
     context: Arc<TaskContext<M>>,
     socket: BoxSocket,
-    mut slot: Slot,
+    slot: Slot,
 ) {
-    let mut connection = Connection::new(&context, socket, &slot);
+    if context.config.http_handler.is_none() {
+        return serve(context, socket, slot, None).await;
+    }
+    let place = Place::default();
+    place.clone().run(Box::pin(serve(context, socket, slot, Some(place)))).await;
+}
+
+async fn serve<M: TransportMessage>(
+    context: Arc<TaskContext<M>>,
+    socket: BoxSocket,
+    mut slot: Slot,
+    place: Option<Place>,
+) {
+    let mut connection = Connection { place, ..Connection::new(&context, socket, &slot) };
     let requested = while_held(&context, &mut slot, connection.answer_requests()).await;
     let (codec, to, carriage, is_packed) = match requested.flatten() {
         Some(Requested::Stream { codec, to, carriage, is_packed }) => {
@@ -140,6 +154,8 @@ struct Connection<'a, M: TransportMessage> {
     responses: Vec<u8>,
     /// The sender of the last message since the last read.
     delivered: Option<MemberId>,
+    /// Lets the connection change its runtime. Only a transport with an `HttpHandler` has one.
+    place: Option<Place>,
 }
 
 impl<'a, M: TransportMessage> Connection<'a, M> {
@@ -159,6 +175,7 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
             messages: None,
             responses: Vec::new(),
             delivered: None,
+            place: None,
         }
     }
 
@@ -175,7 +192,9 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
                 self.close().await;
                 return None;
             }
-            match timeout(within, self.next_request()).await.ok().flatten()? {
+            let step = timeout(within, self.next_request()).await.ok().flatten()?;
+            self.change_runtime(&step).await?;
+            match step {
                 // The client may have sent many requests at once. Let the streams on this thread run too.
                 Step::Read | Step::Answered => yield_now().await,
                 #[cfg(feature = "secret")]
@@ -221,6 +240,28 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
             }
             head_timeout = timeouts.idle;
         }
+    }
+
+    /// Moves to the runtime that the handler names for a member's request. Any other step returns to that of the transport.
+    async fn change_runtime(&mut self, step: &Step) -> Option<()> {
+        let runtime = match (step, &self.context.config.http_handler) {
+            (Step::Receive(Request { endpoint: Endpoint::Other, head, .. }), Some(handler))
+                if self.is_member =>
+            {
+                handler.runtime(without_host(&head.target))
+            }
+            _ => None,
+        };
+        if runtime.is_some() || self.place.as_ref().is_some_and(Place::is_away) {
+            // Earlier answers must not wait for the other runtime. The message handler also learns of earlier messages here.
+            self.write_responses().await?;
+        }
+        if let Some(place) = &self.place
+            && place.go(runtime).await
+        {
+            register_here(&mut self.socket);
+        }
+        Some(())
     }
 
     /// Returns how long the client may take for its next head or body. A member may take `for_member`.

@@ -14,6 +14,7 @@ mod connection;
 mod cpu_share;
 #[cfg(feature = "etcd-2")]
 mod etcd_2;
+mod excursion;
 mod greeting;
 mod http_server;
 mod listener;

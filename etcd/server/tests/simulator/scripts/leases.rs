@@ -125,6 +125,28 @@ fn a_storm_of_expired_leases_ends_soon_and_spares_a_renewed_one() {
 
 #[test]
 #[ignore = "it is slow without optimisation"]
+fn a_forwarded_renewal_does_not_wait_for_a_sync_of_the_leaders_log() {
+    run_on_three(4, "", async |cluster, _| {
+        let (leader, followers) = roles(cluster);
+        let [writer, renewer] =
+            &mut [leader, followers[0]].map(|it| Client::at(cluster, it.number));
+        grant(writer, 1, 3).await;
+        renew(renewer, 1).await.unwrap();
+        // Meanwhile the follower sends the leader requests of other kinds.
+        sleep(ms(2500)).await;
+        hang(leader, Area::Log, ms(800));
+        let renewals = async {
+            for _ in 0..5 {
+                sleep(ms(100)).await;
+                assert_eq!(within(ms(100), "to renew", renew(renewer, 1)).await.unwrap(), 3);
+            }
+        };
+        tokio::join!(renewals, write(writer)).1.unwrap();
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
 fn a_lease_survives_a_leader_whose_log_hangs() {
     run_on_three(4, "", async |cluster, _| {
         let (leader, followers) = roles(cluster);

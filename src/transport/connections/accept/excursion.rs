@@ -1,0 +1,60 @@
+//! Moves a connection to the runtime of the [`HttpHandler`](crate::transport::HttpHandler), and back.
+//!
+//! A raft that syncs its log on the transport's thread stops all connections there. A TCP connection that has moved goes on.
+
+use std::future::{Future, poll_fn};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
+use tokio::runtime::Handle;
+use tokio::task::JoinSet;
+
+type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// The runtime on which a connection wants to run. `None` stands for that of the transport.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Place(Arc<Mutex<Option<Handle>>>);
+
+impl Place {
+    /// Runs `work`, which calls [`go`](Self::go) on a clone of this place. Dropping the future ends the work on each runtime.
+    pub(super) async fn run(self, mut work: Work) {
+        while let Some(leaving) = self.clone().stay(work, false).await {
+            let Some(runtime) = self.wanted().clone() else { return };
+            let mut away = JoinSet::new();
+            away.spawn_on(self.clone().stay(leaving, true), &runtime);
+            let Some(Ok(Some(back))) = away.join_next().await else { return };
+            work = back;
+        }
+    }
+
+    /// Continues on `runtime`. Returns false if the caller runs there already.
+    pub(super) async fn go(&self, runtime: Option<Handle>) -> bool {
+        if self.is_away() == runtime.is_some() {
+            return false;
+        }
+        *self.wanted() = runtime;
+        // This needs no waker, because the task on the other runtime begins with a poll.
+        let mut has_left = false;
+        poll_fn(|_| {
+            if std::mem::replace(&mut has_left, true) { Poll::Ready(true) } else { Poll::Pending }
+        })
+        .await
+    }
+
+    /// Polls `work` until it ends. Returns it earlier if it wants to change the runtime.
+    async fn stay(self, mut work: Work, is_away: bool) -> Option<Work> {
+        let leaves = poll_fn(|cx| match work.as_mut().poll(cx) {
+            Poll::Pending if self.is_away() != is_away => Poll::Ready(true),
+            polled => polled.map(|()| false),
+        });
+        leaves.await.then_some(work)
+    }
+
+    pub(super) fn is_away(&self) -> bool {
+        self.wanted().is_some()
+    }
+
+    fn wanted(&self) -> MutexGuard<'_, Option<Handle>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
