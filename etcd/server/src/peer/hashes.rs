@@ -24,12 +24,6 @@ pub(crate) enum Running {
     Unknown,
 }
 
-impl Running {
-    pub(crate) const fn hash(self) -> Option<u64> {
-        if let Self::Hash { hash, .. } = self { hash } else { None }
-    }
-}
-
 /// The id of another member, and either the hash of its data or the reason why it has sent none.
 pub(crate) type PeerHash = (MemberId, Result<HashKv, NoHash>);
 

@@ -23,13 +23,15 @@ pub(super) struct Events {
     stream: Arc<WatchStream>,
     /// The pending read of events from the disk, or the pause after a large read.
     reading: Option<BoxFuture<'static, Result<Option<WatchResponse>, Error>>>,
+    /// Whether the stream has waited for a writer since its last read. Behind many writers, it must not wait for each.
+    has_deferred: bool,
 }
 
 impl Events {
     pub(super) fn new(member: Arc<Member>, share: Arc<Share>) -> Self {
         let stream = Arc::new(member.store().watch_stream());
         member.budgets.watch_queues.add(&stream, share.remote);
-        Self { stream, member, share, reading: None }
+        Self { stream, member, share, reading: None, has_deferred: false }
     }
 
     /// Returns the watches, unless another thread reads for them.
@@ -39,8 +41,11 @@ impl Events {
 
     /// Starts to wait if a slow write keeps the store locked. Returns whether it has.
     pub(super) fn defer_to_writer(&mut self) -> bool {
-        let defers = self.reading.is_none() && self.member.store().is_locked_for_long();
+        let defers = self.reading.is_none()
+            && !self.has_deferred
+            && self.member.store().is_locked_for_long();
         if defers {
+            self.has_deferred = true;
             let member = self.member.clone();
             let unlocked = async move { member.await_unlocked().await };
             self.reading = Some(unlocked.map(|()| Ok(None)).boxed());
@@ -67,6 +72,7 @@ impl Events {
             if self.defer_to_writer() {
                 continue;
             }
+            self.has_deferred = false;
             if let response @ Some(_) = ready!(self.stream.poll_cached(context))? {
                 break response;
             }

@@ -89,14 +89,7 @@ impl Fetcher<'_> {
                     );
                     received?;
                     let is_suspect = self.member.is_some_and(|it| it.is_suspect);
-                    let counts = |(_, own): &(_, Running)| {
-                        let differs = |(_, it): &(_, Running)| {
-                            it.hash().is_some_and(|it| Some(it) != own.hash())
-                        };
-                        !is_suspect || verified.contains(&id) && !hashes.running.iter().any(differs)
-                    };
-                    let own = own.filter(counts);
-                    hashes.running.extend(own);
+                    hashes.running.extend(own.filter(|_| !is_suspect || verified.contains(&id)));
                     return self.check(&copy, &hashes).map(|()| copy);
                 }
                 Err(error) => refusals.push(format!("{id}: {error}")),
@@ -197,6 +190,9 @@ impl Fetcher<'_> {
                     *agrees.entry(id.0).or_default() |= other.hash == own.hash;
                 }
             }
+        }
+        if self.member.is_some_and(|it| it.is_suspect) && agrees.values().any(|it| !it) {
+            agrees.remove(&self.owner.member);
         }
         let voters = || members.iter().filter(|member| !member.is_learner);
         let votes = voters().filter(|voter| agrees.get(&voter.id) == Some(&true)).count();

@@ -143,7 +143,9 @@ fn a_member_takes_no_copy_that_the_majority_does_not_confirm() {
                 sleep(ms(1)).await;
             }
             let copies: usize = (2..=3).map(|host| times_told(host, "sending a copy")).sum();
-            assert_eq!(copies, 1, "one start has fetched several copies");
+            // During an election the stopped member gives up its request, which the sender may still answer.
+            let abandoned = times_told(1, "the copy has not arrived");
+            assert!(copies <= 1 + abandoned, "one start has fetched several copies");
             assert!(file_has(hosts[0], "", WRONG) && !file_has(hosts[0], ".damaged", WRONG));
         });
     });
