@@ -285,6 +285,10 @@ impl Scene {
 
     /// Returns how long a run waits for all members to serve after the events.
     pub(crate) fn patience(&self) -> Duration {
+        // On a small machine, the members of both programs need over a minute for these transactions.
+        if self.has(|it| it == Kind::Job(Job::SlowTransactions)) {
+            return PATIENCE_MAX;
+        }
         let spare = self.links.bytes_per_s().unwrap_or(16 << 20) - self.load.large_bytes_per_s;
         Duration::from_secs(30 + 3 * self.load.data_bytes / spare).min(PATIENCE_MAX)
     }
