@@ -6,7 +6,6 @@ use super::others::{Others, Peers};
 use super::protocol::{DOWNGRADE, VITALS};
 use crate::member::Member;
 use bytes::Bytes;
-use futures_util::future::join_all;
 use hyper::{Request, Response, StatusCode};
 use prost::Message;
 use raftwire::MemberId;
@@ -98,14 +97,17 @@ impl Peers<'_> {
 impl Others {
     /// Returns the report of each other member.
     pub(crate) async fn reports(&self) -> Vec<(MemberId, Report)> {
-        join_all(self.peers().urls.into_keys().map(|id| self.report(id))).await
+        self.peers().reports(self.answer_time()).await
     }
 
     pub(super) async fn report(&self, id: MemberId) -> (MemberId, Report) {
-        let (mut peers, config) = (self.peers(), self.member.server.node.config());
+        let mut peers = self.peers();
         peers.urls.retain(|other, _| *other == id);
-        let time_max = (config.election_timeout() / 2).max(ANSWER_TIME_MIN);
-        peers.reports(time_max).await.pop().unwrap_or((id, Report::Silent))
+        peers.reports(self.answer_time()).await.pop().unwrap_or((id, Report::Silent))
+    }
+
+    fn answer_time(&self) -> Duration {
+        (self.member.server.node.config().election_timeout() / 2).max(ANSWER_TIME_MIN)
     }
 
     /// Waits until these members have applied all committed entries. Returns those that have done so in time.

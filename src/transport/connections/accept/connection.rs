@@ -244,6 +244,7 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
 
     /// Moves to the runtime that the handler names for a member's request. Any other step returns to that of the transport.
     async fn change_runtime(&mut self, step: &Step) -> Option<()> {
+        let Some(place) = self.place.clone() else { return Some(()) };
         let runtime = match (step, &self.context.config.http_handler) {
             (Step::Receive(Request { endpoint: Endpoint::Other, head, .. }), Some(handler))
                 if self.is_member =>
@@ -252,13 +253,13 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
             }
             _ => None,
         };
-        if runtime.is_some() || self.place.as_ref().is_some_and(Place::is_away) {
+        let (is_away, wants_away) = (place.is_away(), runtime.is_some());
+        if is_away || wants_away {
             // Earlier answers must not wait for the other runtime. The message handler also learns of earlier messages here.
             self.write_responses().await?;
         }
-        if let Some(place) = &self.place
-            && place.go(runtime).await
-        {
+        if is_away != wants_away {
+            place.go(runtime).await;
             register_here(&mut self.socket);
         }
         Some(())

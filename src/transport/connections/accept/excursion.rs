@@ -27,18 +27,15 @@ impl Place {
         }
     }
 
-    /// Continues on `runtime`. Returns false if the caller runs there already.
-    pub(super) async fn go(&self, runtime: Option<Handle>) -> bool {
-        if self.is_away() == runtime.is_some() {
-            return false;
-        }
+    /// Moves the calling future to `runtime`. The caller must not run there already.
+    pub(super) async fn go(&self, runtime: Option<Handle>) {
         *self.wanted() = runtime;
         // This needs no waker, because the task on the other runtime begins with a poll.
         let mut has_left = false;
         poll_fn(|_| {
-            if std::mem::replace(&mut has_left, true) { Poll::Ready(true) } else { Poll::Pending }
+            if std::mem::replace(&mut has_left, true) { Poll::Ready(()) } else { Poll::Pending }
         })
-        .await
+        .await;
     }
 
     /// Polls `work` until it ends. Returns it earlier if it wants to change the runtime.

@@ -129,15 +129,20 @@ fn a_second_fault_during_the_transfer_does_not_cost_the_quorum() {
     });
 }
 
+/// Gives two members the same wrong value. Only the checksums of `noticing` reveal the change.
+fn restart_with_the_same_wrong_value(noticing: &Host, unaware: &Host) {
+    noticing.kill();
+    flip(noticing);
+    restart_with_wrong_value(unaware);
+}
+
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_member_takes_no_copy_that_the_majority_does_not_confirm() {
     run_seeds(2, |_| {
         run(3, "", async |cluster| {
             let hosts = cluster.hosts();
-            hosts[0].kill();
-            flip(hosts[0]);
-            restart_with_wrong_value(hosts[1]);
+            restart_with_the_same_wrong_value(hosts[0], hosts[1]);
             // Count at once, because the member asks again when it runs as a voter.
             while times_told(1, "no majority has confirmed its hash") == 0 {
                 sleep(ms(1)).await;
@@ -157,9 +162,7 @@ fn a_voter_with_a_damaged_file_confirms_no_copy_that_another_member_contradicts(
     run_seeds(4, |_| {
         run(3, "", async |cluster| {
             let hosts = cluster.hosts();
-            hosts[0].kill();
-            flip(hosts[0]);
-            restart_with_wrong_value(hosts[1]);
+            restart_with_the_same_wrong_value(hosts[0], hosts[1]);
             sleep(ms(40_000)).await;
             assert!(has_kept_its_file(hosts[0]) && !file_has(hosts[2], "", WRONG));
         });
