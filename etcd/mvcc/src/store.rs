@@ -79,7 +79,7 @@ pub(crate) struct Shared {
     pub(crate) applying: Mutex<()>,
     /// Held by the [`Writer`].
     writing: Mutex<()>,
-    /// Whether another thread than that of raft is the writer.
+    /// True while a thread other than the raft thread writes to the store.
     has_other_writer: AtomicBool,
     state: RwLock<State>,
     hub: Mutex<Hub>,
@@ -357,7 +357,8 @@ impl Store {
         Writer { shared: &self.shared, _writing: writing }
     }
 
-    /// Returns whether a reader would now wait for a slow write, such as the deletion of many keys. That may take seconds.
+    /// Returns whether a slow write holds the store's lock now.
+    /// Such a write, for example a deletion of many keys, can block readers for seconds.
     #[doc(hidden)]
     #[must_use]
     pub fn is_locked_for_long(&self) -> bool {

@@ -285,7 +285,7 @@ impl Scene {
 
     /// Returns how long a run waits for all members to serve after the events.
     pub(crate) fn patience(&self) -> Duration {
-        // On a small machine, the members of both programs need over a minute for these transactions.
+        // On a small machine, neither etcd nor raftwire applies these transactions within the usual time.
         if self.has(|it| it == Kind::Job(Job::SlowTransactions)) {
             return PATIENCE_MAX;
         }

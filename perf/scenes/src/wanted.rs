@@ -37,7 +37,7 @@ fn hung_leader_is_silent(scene: &Scene, difference: &Difference) -> bool {
     let overlap = one.at < other.at + other.length && other.at < one.at + one.length;
     let follower = one.member.max(other.member);
     let is_covered = match key.measure {
-        // This figure counts clients. Each one that may use the follower can lose its lease.
+        // This figure counts the clients that lost a lease. Excuse one for each client that may use the hung follower.
         Measure::LostLeases if key.client.is_empty() => {
             *worse <= better + 2 + u64::from(scene.load.balancer.is_some())
         }

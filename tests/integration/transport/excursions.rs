@@ -9,7 +9,8 @@ use raftwire::transport::{
 use raftwire_testkit::authority::Authority;
 use std::sync::mpsc::channel;
 
-/// Takes the requests for `/away` to its own thread. Each answer says where it was made.
+/// An HTTP handler that serves the path `/away` on its own thread.
+/// The response is `away!` on that thread, and `home!` on the transport's thread.
 struct Away(Driver);
 
 impl HttpHandler for Away {
@@ -23,7 +24,7 @@ impl HttpHandler for Away {
     }
 }
 
-/// Gets `/PLACE`, and checks that the answer comes from that place.
+/// Requests the path `/home` or `/away`. Checks that the thread with this role has answered.
 async fn ask(mut socket: BoxSocket, place: &str) -> BoxSocket {
     let request = format!("GET /{place} HTTP/1.1\r\nHost: a\r\n\r\n");
     socket.write_all(request.as_bytes()).await.unwrap();

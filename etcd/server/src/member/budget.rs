@@ -51,7 +51,7 @@ pub(crate) struct Budgets {
     pub(crate) long_reads: Permits,
     /// For short reads that miss the page cache.
     pub(crate) cold_reads: Permits,
-    /// For the thread that waits until a slow write has released the store.
+    /// Lets one thread at a time wait for the store's lock while a slow write holds it.
     pub(super) lock_waits: Permits,
     /// For hashes, which read the whole database.
     pub(crate) hashes: Permits,

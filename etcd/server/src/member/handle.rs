@@ -22,7 +22,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-/// A thread for clients may wait this long for the store's lock.
+/// A wait for the store's lock counts as short below this time.
 const SHORT_LOCK: Duration = Duration::from_millis(10);
 
 /// What the services, the peers and the tasks of one member share.
@@ -215,15 +215,16 @@ impl Member {
         self.state().auth_revision().map(|auth_revision| User { name: ROOT.into(), auth_revision })
     }
 
-    /// Waits while a slow write keeps the store locked. Call it before reading the store on a thread for clients.
+    /// Waits, without blocking the thread, while a slow write holds the store's lock.
     ///
-    /// Otherwise that read would block the thread, and with it the renewals of all its clients.
+    /// Call this before you read the store on a thread that serves clients.
+    /// A blocked read would delay all lease renewals on that thread.
     pub(crate) async fn await_unlocked(&self) {
         while self.store().is_locked_for_long() {
             let (store, begin) = (self.store().clone(), Instant::now());
             // The box keeps the future of each call small. The wait fails only when the member stops.
             let _ = Box::pin(self.budgets.lock_waits.run(move || store.key_count())).await;
-            // Behind a series of short writes, the caller might never find the lock free.
+            // Stop after a short wait. If short writes follow each other, the lock may never be seen free.
             if begin.elapsed() < SHORT_LOCK {
                 return;
             }

@@ -44,7 +44,7 @@ pub(crate) fn extension(config: &NodeConfig) -> Duration {
 /// has confirmed it within the last election timeout. Otherwise it asks a quorum first.
 /// A new leader [adds](extension) at least that timeout to each lease, so no lease ends earlier than its client was told.
 pub(crate) async fn renew(member: &Member, ids: &[i64]) -> Result<Vec<i64>, Error> {
-    // The leases in a damaged file may be wrong. So such a member leaves the answer to a healthy leader.
+    // The leases in a damaged file may be wrong. `NotLeader` makes the caller ask a healthy leader.
     member.check_trusted().map_err(|_| Error::NotLeader)?;
     let node = &member.server.node;
     let (term, tick) = (node.with_status(led).ok_or(Error::NotLeader)?, node.config().tick);

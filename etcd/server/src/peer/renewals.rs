@@ -32,7 +32,8 @@ const SINGLE_REQUESTS_TIME_MAX: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(crate) struct Renewer {
     leader: Arc<LeaderClient>,
-    /// Renewals have their own connections. Any other request would move one back to the leader's raft thread.
+    /// The connections that carry only renewals. The leader serves them outside its raft thread.
+    /// Any other request would move its connection back to that thread.
     client: PeerClient,
     queue: RenewalQueue,
 }
@@ -56,7 +57,8 @@ impl Renewer {
 
     /// Makes one attempt to reset the time to live of leases whose renewals are still waiting for an answer.
     ///
-    /// A follower returns the receiver of the leader's answer. Dropping it cancels a request that is still in the queue.
+    /// On a follower, this queues a request to the leader, and returns a channel for the answer.
+    /// If the caller drops the channel before the request is sent, the request is cancelled.
     pub(crate) fn extend(self: &Arc<Self>, ids: &[i64]) -> Option<Receiver<Vec<i64>>> {
         let member = &self.leader.member;
         let Some(term) = member.server.node.with_status(led) else { return self.forward(ids) };
@@ -64,7 +66,7 @@ impl Renewer {
         None
     }
 
-    /// Asks the leader to renew leases. The receiver gets the times to live of the first ones.
+    /// Asks the leader to renew leases. The returned channel gets their times to live. The last ones may be missing.
     fn forward(self: &Arc<Self>, ids: &[i64]) -> Option<Receiver<Vec<i64>>> {
         let Pushed { answer, needs_sender } = self.queue.push(ids)?;
         if needs_sender {

@@ -23,7 +23,8 @@ pub(super) struct Events {
     stream: Arc<WatchStream>,
     /// The pending read of events from the disk, or the pause after a large read.
     reading: Option<BoxFuture<'static, Result<Option<WatchResponse>, Error>>>,
-    /// Whether the stream has waited for a writer since its last read. Behind many writers, it must not wait for each.
+    /// True if the stream has waited for the store's lock since its last read.
+    /// It waits at most once per read, so that continuous writes cannot starve it.
     has_deferred: bool,
 }
 
@@ -39,7 +40,7 @@ impl Events {
         self.reading.is_none().then_some(&self.stream)
     }
 
-    /// Starts to wait if a slow write keeps the store locked. Returns whether it has.
+    /// Pauses the stream while a slow write holds the store's lock. Returns true if a pause has begun.
     pub(super) fn defer_to_writer(&mut self) -> bool {
         let defers = self.reading.is_none()
             && !self.has_deferred

@@ -89,7 +89,7 @@ impl KeepAlive {
                 if let Some(mut answer) = self.renewer.extend(ids)
                     && timeout(FORWARDED_TIME_MAX, &mut answer).await.is_err()
                 {
-                    // The request may still wait for a connection, and must not be cancelled.
+                    // Keep the channel open. Dropping it would cancel the request if that is not sent yet.
                     unanswered.push(answer);
                 }
             }

@@ -86,9 +86,9 @@ macro_rules! methods {
             served_by: ServedBy::$served_by,
             priority: Priority::$priority,
             run: |services, caller, input| Box::pin(async move {
-                // Only the leader decides about a renewal. So this member passes it on while its store is locked or damaged.
+                // Lease renewals skip both checks. They must work even while this member's store is locked or damaged.
                 if const { !matches!($name.as_bytes(), b"LeaseKeepAlive") } {
-                    // `Status` and the health checks show the damage to the operator.
+                    // A damaged member still answers `Status` and health checks, so that the operator can see the damage.
                     if const { !matches!($name.as_bytes(), b"Status") && !matches!($service.as_bytes(), b"grpc.health.v1.Health") } {
                         services.member.check_trusted()?;
                     }

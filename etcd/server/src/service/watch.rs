@@ -74,7 +74,7 @@ impl Watches {
     /// Executes the requests that have arrived, and notifies about the progress when it is time.
     fn begin_round(&mut self, context: &mut Context<'_>) -> Result<(), Error> {
         self.events.defer_to_writer();
-        // When that wait or a disk read completes, it wakes the task, which then begins another round.
+        // The stream may be waiting for the store's lock or for the disk. The end of that wait wakes this task again.
         let Some(watches) = self.events.watches() else { return Ok(()) };
         // Each cancellation searches the queue, so the responses must not pile up there.
         let mut requests = 0..ROUND;

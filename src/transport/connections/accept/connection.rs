@@ -242,7 +242,8 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
         }
     }
 
-    /// Moves to the runtime that the handler names for a member's request. Any other step returns to that of the transport.
+    /// Moves the connection to the runtime that must handle `step`.
+    /// The HTTP handler may choose the runtime for a member's request. All other steps run on the transport's runtime.
     async fn change_runtime(&mut self, step: &Step) -> Option<()> {
         let Some(place) = self.place.clone() else { return Some(()) };
         let runtime = match (step, &self.context.config.http_handler) {
@@ -255,7 +256,8 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
         };
         let (is_away, wants_away) = (place.is_away(), runtime.is_some());
         if is_away || wants_away {
-            // Earlier answers must not wait for the other runtime. The message handler also learns of earlier messages here.
+            // Send the pending responses first, because the other runtime may be blocked.
+            // This also emits `Event::Delivered` before the connection leaves the transport's runtime.
             self.write_responses().await?;
         }
         if is_away != wants_away {

@@ -1,6 +1,7 @@
 //! Moves a connection to the runtime of the [`HttpHandler`](crate::transport::HttpHandler), and back.
 //!
-//! A raft that syncs its log on the transport's thread stops all connections there. A TCP connection that has moved goes on.
+//! If raft syncs its log on the transport's thread, all connections on that thread wait for the sync.
+//! A TCP connection on another runtime does not wait.
 
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
@@ -16,7 +17,8 @@ type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
 pub(super) struct Place(Arc<Mutex<Option<Handle>>>);
 
 impl Place {
-    /// Runs `work`, which calls [`go`](Self::go) on a clone of this place. Dropping the future ends the work on each runtime.
+    /// Runs `work`, and moves it to another runtime whenever it calls [`go`](Self::go).
+    /// Dropping the returned future cancels `work`, wherever it runs.
     pub(super) async fn run(self, mut work: Work) {
         while let Some(leaving) = self.clone().stay(work, false).await {
             let Some(runtime) = self.wanted().clone() else { return };

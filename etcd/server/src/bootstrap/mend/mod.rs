@@ -42,7 +42,8 @@ use tracing::warn;
 /// How many times a stopped member asks for a copy. The attempts last longer than an election.
 const ATTEMPTS: u32 = 4;
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long a starting member fetches a copy with closed ports. A longer wait could cost its clients a lease of a few seconds.
+/// How long a starting member tries to fetch a copy before it opens its client ports.
+/// Clients cannot renew leases meanwhile, so short leases could expire during a longer wait.
 const STOPPED_TIME_MAX: Duration = Duration::from_millis(500);
 /// A running member doubles the pause after each failed transfer, up to this time.
 const PAUSE_MAX: Duration = Duration::from_secs(600);
@@ -105,7 +106,7 @@ pub(super) async fn await_copy(config: &Config, assembly: &Assembly) -> Staged {
     let (mut pause, mut logged) = (PAUSE, String::new());
     await_damage(config, &assembly.member).await;
     let keeps_log = &assembly.member.server.node.machine().keeps_log;
-    // A member that was damaged at its start has waited already.
+    // Wait only briefly after a damaged start, because the first attempt has already taken time.
     sleep(if assembly.member.is_suspect { PAUSE / 10 } else { PAUSE }).await;
     loop {
         let attempt = async {
@@ -312,7 +313,7 @@ async fn fetch_while_stopped(
     let (owner, commit) = (log.owner, log.commit);
     let fetcher = Fetcher { config, owner, commit, client, request, member: None };
     if can_vote && allowed.is_ok() {
-        // A running member needs memory for the indexes of both files.
+        // Mending while running needs memory for two indexes. If memory is short, finish the transfer first.
         let file_bytes = config.world.disk().open_to_read(&dir.database)?.length()?;
         if config.host.memory_bytes.is_some_and(|limit| file_bytes > limit / 4) {
             return fetcher.fetch(&known).await;

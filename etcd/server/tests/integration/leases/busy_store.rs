@@ -27,7 +27,8 @@ fn lock<'scope>(scope: &'scope Scope<'scope, '_>, store: &'scope Store) -> impl 
     unlock
 }
 
-/// Makes the member commit its store now. A commit that met the test's lock would wait for it, and stop raft's thread.
+/// Makes the member commit its store now.
+/// A later commit would wait for the lock that the test holds, and that would block the raft thread.
 fn commit_now(member: &Local) {
     let node = member.server().node;
     until_true("a snapshot has all entries", || {

@@ -65,7 +65,7 @@ fn a_member_mends_itself_under_load_and_keeps_its_id() {
                 _ => {
                     host.kill();
                     flip(host);
-                    // With far members, the member starts as a voter before it has the copy.
+                    // With a high latency, the copy takes so long that the member starts with its damaged file first.
                     network::with(|it| it.latency = it.latency.max(ms(50 * (case.seed % 2))));
                 }
             }
@@ -143,12 +143,13 @@ fn a_member_takes_no_copy_that_the_majority_does_not_confirm() {
         run(3, "", async |cluster| {
             let hosts = cluster.hosts();
             restart_with_the_same_wrong_value(hosts[0], hosts[1]);
-            // Count at once, because the member asks again when it runs as a voter.
+            // Poll often, and count the copies right after the first failure. The member soon asks for another copy.
             while times_told(1, "no majority has confirmed its hash") == 0 {
                 sleep(ms(1)).await;
             }
             let copies: usize = (2..=3).map(|host| times_told(host, "sending a copy")).sum();
-            // During an election the stopped member gives up its request, which the sender may still answer.
+            // During an election, the damaged member's first request times out.
+            // A healthy member may still start a copy for that request later.
             let abandoned = times_told(1, "the copy has not arrived");
             assert!(copies <= 1 + abandoned, "one start has fetched several copies");
             assert!(file_has(hosts[0], "", WRONG) && !file_has(hosts[0], ".damaged", WRONG));
@@ -245,7 +246,7 @@ fn a_removed_member_gets_no_further_part_of_a_copy() {
             let host = followers[0];
             let id = status(cluster, host).await.header.unwrap().member_id;
             host.kill();
-            // A running member would stop at its removal. So it must not be able to open its file.
+            // Destroy the file's header, so that the member cannot start. A running member would exit when it is removed.
             let mut file = host.drive.disk().open(Path::new(DATABASE)).unwrap();
             file.write_durably_at(&[0x55; 8192], 0).unwrap();
             network::with(|it| it.latency = ms(200));
