@@ -99,3 +99,14 @@ fn a_first_write_to_an_old_leader_waits_for_one_slow_lookup_only() {
 fn an_old_process_that_wakes_during_a_slow_lookup_does_not_displace_its_successor() {
     scenes(&["50118"]);
 }
+
+#[test]
+fn a_restarted_follower_gets_each_snapshot_once_during_its_first_lookup() {
+    scenes(&["70490"]);
+    let mut command = Command::new(env!("CARGO_BIN_EXE_raftwire-library-scenes"));
+    let trace = command.args(["trace", "70490", "raftwire"]).output().unwrap().stderr;
+    let trace = String::from_utf8(trace).unwrap();
+    let (_, after_restart) = trace.rsplit_once("node 3 starts").unwrap();
+    assert!(after_restart.contains("sent a snapshot"), "{after_restart}");
+    assert!(!after_restart.contains("lost a snapshot"), "{after_restart}");
+}

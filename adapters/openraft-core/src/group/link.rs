@@ -55,6 +55,8 @@ pub struct Link<R: Release> {
     leaders: Mutex<Leaders<R>>,
     /// True if an answer to the leader was lost, and this node has not reported the loss yet.
     has_lost_answers: AtomicBool,
+    /// The answer to the last snapshot. It is sent once more if answers to its caller are lost.
+    snapshot_answer: Mutex<Option<(Caller, Message)>>,
     /// The log id of the last membership. `None` before the first one.
     pub(super) membership: Mutex<Option<Option<R::LogId>>>,
     /// The last leader that raft has accepted.
@@ -80,6 +82,7 @@ impl<R: Release> Link<R> {
             commits: Mutex::default(),
             leaders: Mutex::new(Leaders::new()),
             has_lost_answers: AtomicBool::new(false),
+            snapshot_answer: Mutex::default(),
             membership: Mutex::default(),
             leader: AtomicU64::new(0),
             new_leader: Notify::new(),
@@ -228,11 +231,16 @@ impl<R: Release> Link<R> {
         installation: impl Future<Output = io::Result<Message>> + Send + 'static,
     ) {
         let link = self.clone();
-        reader.wait_for(
-            self.host
-                .runtime
-                .spawn(async move { installation.await.map(|answer| link.answer(caller, answer)) }),
-        );
+        reader.wait_for(self.host.runtime.spawn(async move {
+            let answer = installation.await?;
+            *link.snapshot_answer() = Some((caller, answer.clone()));
+            link.answer(caller, answer);
+            io::Result::Ok(())
+        }));
+    }
+
+    fn snapshot_answer(&self) -> MutexGuard<'_, Option<(Caller, Message)>> {
+        self.snapshot_answer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns a place for a request, or answers that there are too many.
@@ -262,6 +270,12 @@ impl<R: Release> Link<R> {
     /// Handles a lost answer. If `peer` is the leader, reports the loss now, or with the next answer if no stream is open.
     #[cold]
     fn lose_answer(&self, peer: MemberId) {
+        // Without its answer, the leader would wait for seconds, and then send the whole snapshot again.
+        let repeated = self.snapshot_answer().take_if(|(caller, _)| caller.peer == peer);
+        if let Some((Caller { number, .. }, answer)) = repeated {
+            let _ =
+                self.host.transport.send_in(self.group, peer, &Message { to: number, ..answer });
+        }
         if self.leaders().calls_of(peer).next().is_none() {
             return;
         }

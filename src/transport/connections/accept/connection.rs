@@ -344,6 +344,8 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
                 let is_open = kind == PartKind::Open;
                 let waits = is_open && snapshot_parts::waits(context, &request.head.headers);
                 let response = if waits { response.with(WAITS, "1") } else { response };
+                let response =
+                    if is_open { response.with_process(&context.identity) } else { response };
                 response
                     .with(SNAPSHOT, "1")
                     .with_compression(context.identity.compresses && is_open)

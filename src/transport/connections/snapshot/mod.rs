@@ -192,6 +192,9 @@ async fn send<M: TransportMessage>(
         }
         break (url, opened);
     };
+    // Just after a restart of the peer, the contact still has the process that has ended.
+    let receiver = opened.as_ref().ok().and_then(|opened| opened.as_ref()?.process);
+    let process = receiver.or_else(|| peer.contact().process());
     let result = async {
         if let Some(opened) = opened? {
             return parts::send(target, id, (opened, url.clone()), envelope, body).await;
@@ -199,7 +202,6 @@ async fn send<M: TransportMessage>(
         peer.until_moved(&url, whole::send(target, &url, envelope, body)).await?
     };
     // Fail if the process is replaced. Otherwise raft would assume that the new process has the snapshot.
-    let process = peer.contact().process();
     peer.until_superseded(process, result).await?.inspect_err(|_| peer.contact().skip(&url))
 }
 

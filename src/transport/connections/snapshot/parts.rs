@@ -15,6 +15,7 @@ use crate::http::{HeadLimits, ResponseHead};
 use crate::transport::net::client::HttpClient;
 #[cfg(feature = "compression")]
 use crate::transport::protocol::compression::PartPacker;
+use crate::transport::protocol::identity::Process;
 use crate::transport::protocol::request::{
     check_post_response, part_head, with_compression, with_header,
 };
@@ -39,6 +40,8 @@ pub(super) struct Opened {
     client: HttpClient,
     /// Whether both members use [`PartKind::Wait`] and [`BUSY`].
     pub(super) waits: bool,
+    /// The process that expects the snapshot, if it names itself.
+    pub(super) process: Option<Process>,
     /// Set if both members compress.
     #[cfg(feature = "compression")]
     packer: Option<PartPacker>,
@@ -69,6 +72,7 @@ pub(super) async fn open<M: TransportMessage>(
     Ok(Some(Opened {
         client,
         waits: waits && response.headers.get(WAITS).is_some(),
+        process: Process::of(&response.headers),
         #[cfg(feature = "compression")]
         packer: context.identity.compresses_with(&response.headers).then(PartPacker::default),
     }))
