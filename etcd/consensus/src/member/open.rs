@@ -157,8 +157,9 @@ impl<S: StateMachine> Member<S> {
         let replayed = last.index;
         let cannot_replay =
             |entry: &&Entry| committed(entry).request.is_some_and(|it| !machine.can_replay(it));
-        let mut applied =
-            (snapshot.index + 1..=durable_index).rev().filter_map(|it| raft.log().entry(it));
+        // A damaged state may name any index.
+        let applied = snapshot.index + 1..=durable_index.min(last.index);
+        let mut applied = applied.rev().filter_map(|it| raft.log().entry(it));
         let unreplayable = applied.find(cannot_replay).map_or(0, |entry| entry.index);
         let known: Vec<_> = members.iter().map(|(id, known)| (id, known.urls.clone())).collect();
         let (index, term) = wal.noted_commit()?.unwrap_or_default();

@@ -31,10 +31,13 @@ pub(crate) fn check_database(
 }
 
 fn check(rows: &Snapshot, path: &Path) -> io::Result<()> {
-    match unsupported::in_database(rows).map_err(|error| io_error(path, &error.into()))? {
-        Some(unsupported) => Err(unsupported.refuse(path.display())),
-        None => Ok(()),
+    let failed = |error: raftwire_bolt::Error| io_error(path, &error.into());
+    let Some(unsupported) = unsupported::in_database(rows).map_err(failed)? else { return Ok(()) };
+    // A flipped bit can look like a newer version.
+    if rows.is_sealed() {
+        rows.check().map_err(failed)?;
     }
+    Err(unsupported.refuse(path.display()))
 }
 
 pub(crate) fn database_options() -> raftwire_bolt::Options {

@@ -44,6 +44,7 @@ pub(crate) async fn run(member: &Member, others: &Others) {
             damage::run(member, others),
             sickness::run(member, others),
             compaction::run(member),
+            monitor_leader(member),
             absent::run(member)
         );
         return;

@@ -32,7 +32,7 @@ const ETCD_LAG: Duration = Duration::from_secs(1);
 /// How long an etcd member may take to hash its whole database.
 const ETCD_HASH_TIME_MAX: Duration = Duration::from_secs(120);
 
-type Addresses = BTreeMap<MemberId, Vec<PeerUrl>>;
+pub(super) type Addresses = BTreeMap<MemberId, Vec<PeerUrl>>;
 
 pub(super) struct Fetcher<'a> {
     pub(super) config: &'a Config,

@@ -25,9 +25,11 @@ use crate::member::Member;
 use crate::member::health::Sickness;
 use crate::member::leadership::leads;
 use crate::peer::{CopyRequest, Peers, Report};
-use fetch::Fetcher;
+use crate::state::check_database;
+use fetch::{Addresses, Fetcher};
 use raftwire::MemberId;
 use raftwire_consensus::NodeError;
+use raftwire_consensus::json::MemberJson;
 use raftwire_storage::disk::DiskError;
 use raftwire_storage::wal::{Metadata, SEGMENT_BYTES};
 use staged::DAMAGED;
@@ -277,18 +279,28 @@ pub(super) async fn run(
     can_vote: bool,
 ) -> Result<(), MendError> {
     let dir = DataDir::new(config, config.world.disk());
+    // Reading the file needs its lock, so this comes first.
+    let stored = if fetched.is_none() { stored_members(&dir) } else { None };
     let _locked = config.world.disk().open_database(&dir.database)?;
     // The leader may have sent a snapshot that is newer than the fetched copy.
     let copy = match fetched.and_then(|copy| copy.check(config).ok()) {
         Some(copy) => copy,
-        None => fetch_while_stopped(config, &dir, can_vote).await?.check(config)?,
+        None => fetch_while_stopped(config, &dir, stored, can_vote).await?.check(config)?,
     };
     copy.install(config)
+}
+
+/// Returns the members that the damaged database lists, or `None` if they cannot be read.
+fn stored_members(dir: &DataDir) -> Option<Vec<MemberJson>> {
+    let rows = check_database(&*dir.disk, &dir.database, false).ok()??;
+    let members = rows.bucket(b"members").ok()??.range(..);
+    members.map(|row| serde_json::from_slice(&row.ok()?.1).ok()).collect()
 }
 
 async fn fetch_while_stopped(
     config: &Config,
     dir: &DataDir,
+    stored: Option<Vec<MemberJson>>,
     can_vote: bool,
 ) -> Result<Staged, MendError> {
     // A crash may have left a copy, which takes room.
@@ -313,9 +325,11 @@ async fn fetch_while_stopped(
     let (owner, commit) = (log.owner, log.commit);
     let fetcher = Fetcher { config, owner, commit, client, request, member: None };
     if can_vote && allowed.is_ok() {
-        // Mending while running needs memory for two indexes. If memory is short, finish the transfer first.
+        // Mending while running needs memory for two indexes, and a file with the right addresses of the other members.
+        // Without either, finish the transfer first.
         let file_bytes = config.world.disk().open_to_read(&dir.database)?.length()?;
-        if config.host.memory_bytes.is_some_and(|limit| file_bytes > limit / 4) {
+        let lacks_memory = config.host.memory_bytes.is_some_and(|limit| file_bytes > limit / 4);
+        if lacks_memory || !stored.is_some_and(|stored| has_addresses(&stored, &known)) {
             return fetcher.fetch(&known).await;
         }
         return timeout(STOPPED_TIME_MAX, fetcher.fetch(&known))
@@ -339,4 +353,12 @@ async fn fetch_while_stopped(
         sleep(PAUSE).await;
     }
     fetcher.fetch_when_present(&known).await
+}
+
+/// Returns whether the database lists each member that the log knows, and only with addresses that the log has for it.
+fn has_addresses(stored: &[MemberJson], known: &Addresses) -> bool {
+    known.iter().all(|(id, logged)| {
+        let urls = stored.iter().find(|it| it.id == id.0).map(MemberJson::urls).unwrap_or_default();
+        !urls.is_empty() && urls.iter().all(|url| logged.contains(url))
+    })
 }

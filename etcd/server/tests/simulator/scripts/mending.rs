@@ -7,14 +7,14 @@ use super::damage::{
 use super::failover::under_load;
 use super::{await_words, roles, run_seeds};
 use crate::cluster::events::{HARMED, await_incident};
-use crate::cluster::{Client, Cluster, DATABASE, Host};
+use crate::cluster::{Client, Cluster, DATABASE, Host, retry, within};
 use crate::machine::drive::Area;
 use crate::machine::{ms, network};
 use crate::scenario::ending::stop_and_compare;
 use crate::scenario::operator::{await_health, await_service};
 use crate::scenario::outages::{crash_at, hang, swap};
 use crate::timeline::times_told;
-use raftwire_etcd::messages::{LeaseGrantRequest, MemberIdRequest};
+use raftwire_etcd::messages::{LeaseGrantRequest, LeaseKeepAliveRequest, MemberIdRequest};
 use raftwire_etcd::world::Incident;
 use raftwire_testkit::Disk;
 use std::path::{Path, PathBuf};
@@ -249,8 +249,6 @@ fn a_removed_member_gets_no_further_part_of_a_copy() {
             // Destroy the file's header, so that the member cannot start. A running member would exit when it is removed.
             let mut file = host.drive.disk().open(Path::new(DATABASE)).unwrap();
             file.write_durably_at(&[0x55; 8192], 0).unwrap();
-            network::with(|it| it.latency = ms(200));
-            await_words(host.number, "as a voter").await;
             begin_slow_transfer(host).await;
             hang(host, Area::State, ms(1000));
             host.is_leaving.set(true);
@@ -280,6 +278,75 @@ fn a_member_that_is_damaged_at_its_start_forwards_renewals_during_the_transfer()
             assert!(has_kept_its_file(host), "the renewal has waited for the copy");
             assert!(client.read("account", "").await.is_err());
             Box::pin(await_mended(cluster, host)).await;
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_slow_copy_also_mends_damage_in_what_a_start_reads() {
+    const FLIPS: [(&str, &str); 5] = [
+        (":2380\"", ":2381\""),
+        ("peerURLs", "peerUSLs"),
+        ("consistent_index\0\0", "consistent_index\0\x02"),
+        ("clusterVersion3", "clusterVersion7"),
+        ("storageVersion3", "storageVersion7"),
+    ];
+    run_seeds(FLIPS.len() as u64, |case| {
+        run(3, "", async |cluster| {
+            let (right, wrong) = FLIPS[usize::try_from(case.seed).unwrap() % FLIPS.len()];
+            let host = roles(cluster).1[0];
+            host.kill();
+            network::with(|it| it.latency = ms(60));
+            assert!(file_has(host, "", right), "the file lacks {right:?}");
+            flip_text(host, right, wrong);
+            let _no_restart = restart_damaged(&[host]).await;
+            Box::pin(await_mended(cluster, host)).await;
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_damaged_voter_ends_a_stream_of_renewals_that_requires_a_leader() {
+    run_seeds(2, |_| {
+        run(3, "", async |cluster| {
+            let (leader, followers) = roles(cluster);
+            grant(&mut Client::at(cluster, leader.number), 7, 60).await;
+            let (host, _absent) = (followers[0], followers[1].take_down());
+            let _no_restart = restart_damaged(&[host]).await;
+            let client = &mut Client::at(cluster, host.number);
+            retry(async || renew(client, 7).await.ok()).await;
+            let strict = client.connect().await.unwrap().requiring_leader();
+            let (requests, responses) = strict.begin("Lease/LeaseKeepAlive");
+            requests.send(&LeaseKeepAliveRequest { id: 7 });
+            let mut responses = responses.await.unwrap();
+            responses.next::<()>().await.unwrap();
+            let _no_leader = leader.take_down();
+            let ended = within(ms(8000), "to end the stream", responses.next::<()>()).await;
+            assert_eq!(ended.unwrap_err().message(), "etcdserver: no leader");
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_damaged_member_takes_no_copy_that_lacks_an_entry_of_its_log() {
+    run_seeds(4, |_| {
+        run(3, "", async |cluster| {
+            supersede(cluster).await;
+            let (leader, followers) = roles(cluster);
+            let (host, behind) = (followers[0], followers[1].take_down());
+            put(&mut Client::at(cluster, leader.number), "acknowledged", 0).await.unwrap();
+            // Now only the damaged member has that write, and the only healthy one has an older file.
+            let absent = leader.take_down();
+            let _no_restart = restart_damaged(&[host]).await;
+            drop(behind);
+            await_service(cluster, followers[1]).await;
+            assert!(exists(&mut Client::at(cluster, followers[1].number), "acknowledged").await);
+            drop(absent);
+            Box::pin(await_mended(cluster, host)).await;
+            assert!(exists(&mut Client::at(cluster, host.number), "acknowledged").await);
         });
     });
 }
