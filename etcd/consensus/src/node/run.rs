@@ -134,6 +134,11 @@ const LONG_STALL: Duration = Duration::from_secs(3);
 /// The transport needs this time to notice closed streams. A proposal sent on a closed stream would be lost.
 const RECONNECT_TIME: Duration = Duration::from_millis(50);
 
+/// The most bytes of requests that a follower forwards in one message, unless a single request is larger.
+///
+/// The leader can replicate a message only once all of it has arrived. On a slow link, all later writes wait for that replication.
+const FORWARDED_BYTES_MAX: usize = 256 << 10;
+
 impl<S: StateMachine> NodeLoop<S> {
     async fn run(&mut self) -> Result<(), NodeError> {
         self.handle_updates();
@@ -201,7 +206,7 @@ impl<S: StateMachine> NodeLoop<S> {
             self.take_input(input)?;
         }
         queues.drop_outdated(self.member.led_term());
-        if !queues.proposals.is_empty() {
+        while !queues.proposals.is_empty() {
             self.propose(&mut queues.proposals);
         }
         for request in queues.requests.drain(..) {
@@ -216,15 +221,24 @@ impl<S: StateMachine> NodeLoop<S> {
         if self.member.suspects_leader() { 0 } else { self.waiters.lock().room() }
     }
 
-    /// Proposes all waiting requests in one message.
+    /// Proposes the first waiting requests in one message. A leader takes all of them.
     fn propose(&mut self, proposals: &mut Vec<QueuedRequest<S::Outcome>>) {
-        let member = &mut self.member;
-        member.record_proposals(proposals.iter().map(|proposal| proposal.proposed_ns));
-        let requests = proposals.iter_mut().map(|proposal| std::mem::take(&mut proposal.data));
+        let (member, mut bytes) = (&mut self.member, 0);
+        let fits = |proposal: &&QueuedRequest<S::Outcome>| {
+            bytes += proposal.data.len();
+            bytes <= FORWARDED_BYTES_MAX
+        };
+        let count = match member.led_term() {
+            Some(_) => proposals.len(),
+            None => proposals.iter().take_while(fits).count().max(1),
+        };
+        let taken = &mut proposals[..count];
+        member.record_proposals(taken.iter().map(|proposal| proposal.proposed_ns));
+        let requests = taken.iter_mut().map(|proposal| std::mem::take(&mut proposal.data));
         let proposed = member.propose(requests);
         let mut waiters = self.waiters.lock();
         let now = waiters.now(self.member.ticket());
-        for QueuedRequest { request, answer, .. } in proposals.drain(..) {
+        for QueuedRequest { request, answer, .. } in proposals.drain(..count) {
             match (proposed, answer) {
                 (Ok(()), Some(answer)) => waiters.proposals.add(request, now, answer),
                 (Ok(()), None) => {}

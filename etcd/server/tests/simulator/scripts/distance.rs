@@ -528,3 +528,34 @@ fn a_far_follower_forwards_many_large_writes_in_one_round_trip() {
         });
     });
 }
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn large_writes_that_have_waited_at_a_follower_do_not_hold_up_the_leaders_clients() {
+    run_seeds(2, |_| {
+        // Each link carries about 1 MB/s.
+        let (latency, window_bytes, value_bytes_max) = (ms(30), 64 << 10, 300_000);
+        let plan = Plan { latency, window_bytes, value_bytes_max, ..Plan::quiet(3) };
+        with_cluster(plan, async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let client = &mut Client { patience: ms(9000), ..Client::at(cluster, leader.number) };
+            // The follower sends more slowly than the leader, so its writes need not queue at the leader.
+            network::with(|it| it.delays.insert(followers[0].number, ms(30)));
+            hang(followers[0], Area::Log, ms(900));
+            must_succeed(client, "KV/Put", plain_put("small", "")).await;
+            for _ in 0..20 {
+                let mut client = Client::at(cluster, followers[0].number);
+                let put = plain_put("large", vec![7; value_bytes_max]);
+                spawn_local(async move { client.command("KV/Put", &put).await });
+            }
+            let (end, mut longest) = (now() + ms(15_000), Duration::ZERO);
+            while now() < end {
+                let start = now();
+                must_succeed(client, "KV/Put", plain_put("small", "")).await;
+                longest = longest.max(now() - start);
+            }
+            assert!(longest < ms(1500), "a small write took {longest:?}");
+            assert!(exists(client, "large").await);
+        });
+    });
+}
