@@ -221,7 +221,7 @@ impl<S: StateMachine> NodeLoop<S> {
         if self.member.suspects_leader() { 0 } else { self.waiters.lock().room() }
     }
 
-    /// Proposes the first waiting requests in one message. A leader takes all of them.
+    /// Proposes waiting requests in one message: all of them at a leader, and up to [`FORWARDED_BYTES_MAX`] at a follower.
     fn propose(&mut self, proposals: &mut Vec<QueuedRequest<S::Outcome>>) {
         let (member, mut bytes) = (&mut self.member, 0);
         let fits = |proposal: &&QueuedRequest<S::Outcome>| {

@@ -192,7 +192,7 @@ async fn send<M: TransportMessage>(
         }
         break (url, opened);
     };
-    // Just after a restart of the peer, the contact still has the process that has ended.
+    // Prefer the process id in the response. The stored id may belong to the peer's previous run.
     let receiver = opened.as_ref().ok().and_then(|opened| opened.as_ref()?.process);
     let process = receiver.or_else(|| peer.contact().process());
     let result = async {

@@ -279,8 +279,9 @@ pub(super) async fn run(
     can_vote: bool,
 ) -> Result<(), MendError> {
     let dir = DataDir::new(config, config.world.disk());
-    // Reading the file needs its lock, so this comes first.
-    let stored = if fetched.is_none() { stored_members(&dir) } else { None };
+    // `stored_members` locks the file itself, so call it before taking the lock.
+    // A member that has fetched a copy has reached its peers, so its addresses need no check.
+    let stored = if fetched.is_none() { stored_members(&dir) } else { Some(Vec::new()) };
     let _locked = config.world.disk().open_database(&dir.database)?;
     // The leader may have sent a snapshot that is newer than the fetched copy.
     let copy = match fetched.and_then(|copy| copy.check(config).ok()) {
@@ -329,7 +330,10 @@ async fn fetch_while_stopped(
         // Without either, finish the transfer first.
         let file_bytes = config.world.disk().open_to_read(&dir.database)?.length()?;
         let lacks_memory = config.host.memory_bytes.is_some_and(|limit| file_bytes > limit / 4);
-        if lacks_memory || !stored.is_some_and(|stored| has_addresses(&stored, &known)) {
+        let is_peer = |it: &&MemberJson| it.id != owner.member && !log.has_removed(MemberId(it.id));
+        let has_addresses =
+            stored.is_some_and(|all| all.iter().filter(is_peer).all(|it| is_logged(it, &known)));
+        if lacks_memory || !has_addresses {
             return fetcher.fetch(&known).await;
         }
         return timeout(STOPPED_TIME_MAX, fetcher.fetch(&known))
@@ -355,10 +359,8 @@ async fn fetch_while_stopped(
     fetcher.fetch_when_present(&known).await
 }
 
-/// Returns whether the database lists each member that the log knows, and only with addresses that the log has for it.
-fn has_addresses(stored: &[MemberJson], known: &Addresses) -> bool {
-    known.iter().all(|(id, logged)| {
-        let urls = stored.iter().find(|it| it.id == id.0).map(MemberJson::urls).unwrap_or_default();
-        !urls.is_empty() && urls.iter().all(|url| logged.contains(url))
-    })
+/// Returns whether a member in the database has addresses, and the log has each of them for that member.
+fn is_logged(stored: &MemberJson, logged: &Addresses) -> bool {
+    let (urls, logged) = (stored.urls(), logged.get(&MemberId(stored.id)));
+    !urls.is_empty() && logged.is_some_and(|logged| urls.iter().all(|url| logged.contains(url)))
 }

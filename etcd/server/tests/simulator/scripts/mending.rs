@@ -1,6 +1,6 @@
 //! A member replaces its damaged database with a copy from a healthy member, but only where that is safe.
 
-use super::calls::{exists, grant, put, renew, status};
+use super::calls::{add_member, exists, grant, put, renew, status};
 use super::damage::{
     RIGHT, WRONG, erase_checksums, flip, flip_text, forbid_mending, restart_with_wrong_value, run,
 };
@@ -260,13 +260,30 @@ fn a_removed_member_gets_no_further_part_of_a_copy() {
     });
 }
 
+/// Gives the log of `host` the addition of a learner, but not its removal. A snapshot brings that instead.
+async fn miss_a_removal(cluster: &'static Cluster, leader: &Host, host: &'static Host) {
+    let client = &mut Client::at(cluster, leader.number);
+    let learner = retry(async || add_member(client, 4, true).await.ok()).await;
+    await_service(cluster, host).await;
+    let held = host.take_down();
+    client.command("Cluster/MemberRemove", &learner).await.unwrap();
+    for number in 0..150 {
+        put(client, &format!("key{number}"), 0).await.unwrap();
+    }
+    drop(held);
+    await_service(cluster, host).await;
+}
+
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_member_that_is_damaged_at_its_start_forwards_renewals_during_the_transfer() {
-    run_seeds(2, |_| {
-        run(3, "", async |cluster| {
+    run_seeds(4, |case| {
+        run(3, SNAPSHOTS, async |cluster| {
             let (leader, followers) = roles(cluster);
             let host = followers[0];
+            if case.seed % 2 == 0 {
+                miss_a_removal(cluster, leader, host).await;
+            }
             grant(&mut Client::at(cluster, leader.number), 7, 60).await;
             host.kill();
             network::with(|it| it.latency = ms(60));
