@@ -34,8 +34,6 @@ const CUT_BYTES_MIN: u64 = 1 << 20;
 const CUT_BYTES_MAX: u64 = 64 << 20;
 /// The most bytes that one system call cuts off the file. A disk that discards the freed blocks serves no other file meanwhile.
 const CUT_STEP_BYTES: u64 = 1 << 20;
-/// Above this [scale](WriteBack::scale), a defragmentation would spend most of its time in syncs.
-const SLOW_SCALE: usize = 4;
 
 /// The settings of a [`Database`].
 #[derive(Clone, Debug)]
@@ -257,7 +255,7 @@ impl Database {
         })
     }
 
-    /// Makes one step of a defragmentation, which writes about 8 MiB, or 32 MiB if syncs are slow. Other commits may come between two steps.
+    /// Makes one step of a defragmentation, which writes about 8 MiB, or up to 128 MiB if syncs are slow. Other commits may come between two steps.
     ///
     /// In the end, the file is at most a few percent larger than a copy that bbolt would write.
     ///
@@ -279,9 +277,11 @@ impl Database {
             return Ok(Progress::Blocked);
         }
         let buckets = Tree::open(&self.store, self.store.page(before.meta.root, end)?, end)?;
-        state.has_slow_syncs = writer.write_back.scale() > SLOW_SCALE;
-        let written = self
-            .write(&mut writer, &before, false, |editor| state.step(editor, &self.store, &buckets));
+        state.sync_cost = writer.write_back.cost();
+        let has_free_list = before.meta.free_list != NO_FREE_LIST;
+        let written = self.write(&mut writer, &before, false, |editor| {
+            state.step(editor, &self.store, &buckets, has_free_list)
+        });
         let is_full = matches!(&written, Err(Error::Io(it)) if it.kind() == ErrorKind::StorageFull);
         if is_full && !writer.has_failed && state.halve_steps() {
             return Ok(Progress::Advanced);

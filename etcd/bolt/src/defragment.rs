@@ -21,11 +21,13 @@ use crate::tree::{Cursor, Tree, bucket_header, open_bucket};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::time::Duration;
 
-/// About how much a step writes. Other commits wait meanwhile.
+/// About how much a step writes. Other commits wait meanwhile, and the file may grow by one step.
 const STEP_BYTES: usize = 8 << 20;
-/// The size of a step on a disk with slow syncs. The file may grow by one step.
+/// The size of a step if a sync takes at least 6 ms, and if it takes at least 40 ms. Each step needs two syncs.
 const SLOW_STEP_BYTES: usize = 32 << 20;
+const SLOWEST_STEP_BYTES: usize = 128 << 20;
 /// How often the steps are halved if the disk is full.
 const HALVINGS_MAX: u32 = 3;
 /// The free space that may remain is the used space divided by `SLACK_PARTS`, but at least `SLACK_BYTES_MIN`.
@@ -42,7 +44,8 @@ const SLIDES_MAX: u32 = 2;
 #[non_exhaustive]
 pub struct Defragmentation {
     pub(crate) phase: Phase,
-    pub(crate) has_slow_syncs: bool,
+    /// The time of a sync that has nothing to write.
+    pub(crate) sync_cost: Duration,
     /// The nodes to move, by their first page. Other commits may have replaced some since.
     plan: BTreeMap<u64, Node>,
     /// How many fills since the last slide had a plan with all nodes that they could move.
@@ -106,10 +109,14 @@ impl Defragmentation {
         editor: &mut Editor<'_>,
         store: &Store,
         top: &Tree,
+        has_free_list: bool,
     ) -> Result<Option<u64>, Error> {
         let mut buckets = open_buckets(store, top)?;
         match &self.phase {
-            Phase::Begin => self.phase = Phase::Pack(Bytes::new(), Bytes::new()),
+            Phase::Begin => {
+                self.phase = Phase::Pack(Bytes::new(), Bytes::new());
+                return has_free_list.then(|| editor.change_tree(top, Vec::new())).transpose();
+            }
             Phase::Pack(name, key) => {
                 self.phase = pack_next(editor, store, &mut buckets, name, key, self.step_bytes())?;
                 if buckets.values().all(|bucket| bucket.changes.is_empty()) {
@@ -119,6 +126,11 @@ impl Defragmentation {
             Phase::Fill => self.fill(editor, store, &mut buckets)?,
             Phase::Slide(pages) => self.slide(editor, store, &mut buckets, pages.clone())?,
             Phase::Cut => return Ok(None),
+        }
+        // A step that has moved no node needs a commit only to move the root, or to record the new end of the file.
+        let has_moved = buckets.values().any(|bucket| !bucket.changes.is_empty());
+        if !has_moved && top.root.id < editor.space().used() && self.phase != Phase::Cut {
+            return Ok(None);
         }
         let mut roots = Vec::new();
         for (key, OpenBucket { tree, sequence, changes }) in buckets {
@@ -144,9 +156,10 @@ impl Defragmentation {
     }
 
     fn step_bytes(&self) -> usize {
-        match self.halvings {
-            0 if self.has_slow_syncs => SLOW_STEP_BYTES,
-            halvings => STEP_BYTES >> halvings.min(HALVINGS_MAX),
+        match (self.halvings, self.sync_cost.as_millis()) {
+            (0, 40..) => SLOWEST_STEP_BYTES,
+            (0, 6..) => SLOW_STEP_BYTES,
+            (halvings, _) => STEP_BYTES >> halvings.min(HALVINGS_MAX),
         }
     }
 

@@ -40,8 +40,13 @@ impl WriteBack {
         (self.synced_bytes, self.step_bytes, self.step_writes) = (0, 0, 0);
     }
 
+    /// Returns the estimated time of a sync that has nothing to write.
+    pub(crate) const fn cost(&self) -> Duration {
+        self.cost
+    }
+
     /// Returns the factor by which the limits of a step are multiplied. It is 1 on a fast disk.
-    pub(crate) fn scale(&self) -> usize {
+    fn scale(&self) -> usize {
         let units = self.cost.as_micros() / COST_UNIT.as_micros();
         usize::try_from(units).unwrap_or(usize::MAX).max(1).saturating_pow(2)
     }

@@ -144,7 +144,7 @@ fn a_disk_with_slow_syncs_gets_few_of_them() {
     let (mut state, size) = (Defragmentation::default(), database.size());
     let syncs =
         file.during(|| while database.defragment(&mut state).unwrap() != Progress::Done {}).syncs;
-    assert!(syncs <= 24 && database.size() < size * 3 / 4, "{syncs} syncs");
+    assert!(syncs <= 12 && database.size() < size * 3 / 4, "{syncs} syncs");
 }
 
 #[test]
