@@ -97,6 +97,10 @@ struct OpenBucket {
 
 type Buckets = BTreeMap<Bytes, OpenBucket>;
 
+fn is_unchanged(buckets: &Buckets) -> bool {
+    buckets.values().all(|bucket| bucket.changes.is_empty())
+}
+
 /// Returns how many free pages may stay in a file with `used` pages.
 pub(crate) fn slack(used: u64, store: &Store) -> u64 {
     (used / SLACK_PARTS).max(SLACK_BYTES_MIN / store.page_bytes as u64)
@@ -119,7 +123,7 @@ impl Defragmentation {
             }
             Phase::Pack(name, key) => {
                 self.phase = pack_next(editor, store, &mut buckets, name, key, self.step_bytes())?;
-                if buckets.values().all(|bucket| bucket.changes.is_empty()) {
+                if is_unchanged(&buckets) {
                     return Ok(None);
                 }
             }
@@ -128,8 +132,8 @@ impl Defragmentation {
             Phase::Cut => return Ok(None),
         }
         // A step that has moved no node needs a commit only to move the root, or to record the new end of the file.
-        let has_moved = buckets.values().any(|bucket| !bucket.changes.is_empty());
-        if !has_moved && top.root.id < editor.space().used() && self.phase != Phase::Cut {
+        if is_unchanged(&buckets) && top.root.id < editor.space().used() && self.phase != Phase::Cut
+        {
             return Ok(None);
         }
         let mut roots = Vec::new();

@@ -31,6 +31,14 @@ fn first_segment(host: &Host) -> PathBuf {
     host.drive.disk().files().into_iter().find(|it| it.extension() == Some("wal".as_ref())).unwrap()
 }
 
+/// Writes `key0` to `key149`. With [`SNAPSHOTS`], a member that misses these writes needs a snapshot.
+async fn write_past_snapshots(cluster: &'static Cluster, leader: &Host) {
+    for number in 0..150 {
+        let client = &mut Client::at(cluster, leader.number);
+        put(client, &format!("key{number}"), 0).await.unwrap();
+    }
+}
+
 /// Waits until the member serves again. From then on, all checks for healthy members apply to it.
 async fn await_mended(cluster: &'static Cluster, host: &Host) {
     while !file_has(host, ".damaged", WRONG) {
@@ -267,9 +275,7 @@ async fn miss_a_removal(cluster: &'static Cluster, leader: &Host, host: &'static
     await_service(cluster, host).await;
     let held = host.take_down();
     client.command("Cluster/MemberRemove", &learner).await.unwrap();
-    for number in 0..150 {
-        put(client, &format!("key{number}"), 0).await.unwrap();
-    }
+    write_past_snapshots(cluster, leader).await;
     drop(held);
     await_service(cluster, host).await;
 }
@@ -471,10 +477,7 @@ fn two_damaged_members_catch_up_the_third_which_is_behind_their_snapshots() {
             if is_superseded {
                 supersede(cluster).await;
             }
-            for number in 0..150 {
-                let client = &mut Client::at(cluster, leader.number);
-                put(client, &format!("key{number}"), 0).await.unwrap();
-            }
+            write_past_snapshots(cluster, leader).await;
             let _no_restart = if case.seed % 4 < 2 {
                 restart_damaged(&damaged).await
             } else {
@@ -552,10 +555,7 @@ fn a_leaders_snapshot_ends_the_damage_of_a_voter() {
             let (leader, followers) = roles(cluster);
             let (host, behind) = (followers[0], followers[0].take_down());
             flip(host);
-            for number in 0..150 {
-                let client = &mut Client::at(cluster, leader.number);
-                put(client, &format!("key{number}"), 0).await.unwrap();
-            }
+            write_past_snapshots(cluster, leader).await;
             let _absent = followers[1].take_down();
             drop(behind);
             await_service(cluster, host).await;
