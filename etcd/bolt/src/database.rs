@@ -255,7 +255,9 @@ impl Database {
         })
     }
 
-    /// Makes one step of a defragmentation, which writes about 8 MiB, or up to 128 MiB if syncs are slow. Other commits may come between two steps.
+    /// Runs one step of a defragmentation.
+    ///
+    /// A step writes about 8 MiB, or up to 128 MiB if syncs are slow. Other commits may run between two steps.
     ///
     /// In the end, the file is at most a few percent larger than a copy that bbolt would write.
     ///

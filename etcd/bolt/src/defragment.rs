@@ -23,10 +23,12 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-/// About how much a step writes. Other commits wait meanwhile, and the file may grow by one step.
+/// The approximate number of bytes that one step writes.
+/// Other commits wait during a step. The file may temporarily grow by this size.
 const STEP_BYTES: usize = 8 << 20;
-/// The size of a step if a sync takes at least 6 ms, and if it takes at least 40 ms. Each step needs two syncs.
+/// The step size if a sync takes at least 6 ms. Each step needs two syncs, so larger steps save time.
 const SLOW_STEP_BYTES: usize = 32 << 20;
+/// The step size if a sync takes at least 40 ms.
 const SLOWEST_STEP_BYTES: usize = 128 << 20;
 /// How often the steps are halved if the disk is full.
 const HALVINGS_MAX: u32 = 3;
@@ -131,7 +133,8 @@ impl Defragmentation {
             Phase::Slide(pages) => self.slide(editor, store, &mut buckets, pages.clone())?,
             Phase::Cut => return Ok(None),
         }
-        // A step that has moved no node needs a commit only to move the root, or to record the new end of the file.
+        // Skip the commit if this step has moved no node, because a commit costs two syncs.
+        // A commit is still needed if the root page is near the end of the file, or to store the final file size.
         if is_unchanged(&buckets) && top.root.id < editor.space().used() && self.phase != Phase::Cut
         {
             return Ok(None);

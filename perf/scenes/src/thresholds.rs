@@ -46,18 +46,18 @@ const THRESHOLDS: &[(Quantity, u64)] = &[
     (RoundTrip, 100_000), // a tick
     (Value, 16 << 10),    // a proposal is large; a leaf is shared
     (Value, 64 << 10),    // a payload is shared; the size of a read
-    (Value, 256 << 10), // a batch is bulk; forwarded requests are split; the buffers of the log and the database
-    (Value, 1 << 20),   // the largest append and batch
-    (Data, 2 << 20),    // a new member needs a snapshot
-    (Data, 8 << 20),    // a round of the scrub; a received snapshot is synced
-    (Data, 16 << 20),   // the next segment is prepared
-    (Data, 64 << 20),   // a segment of the log
-    (Backlog, 16 << 20), // the queue of received messages
-    (Backlog, 64 << 20), // the entries that a leader keeps in memory
-    (Room, 4 << 20),    // a commit fits
-    (Room, 64 << 20),   // a segment fits
-    (Entries, 5000),    // the entries that a leader keeps for followers
-    (Entries, 10_000),  // the entries between two snapshots
+    (Value, 256 << 10),   // a batch is bulk or is split; the buffers of log and database
+    (Value, 1 << 20),     // the largest append and batch
+    (Data, 2 << 20),      // a new member needs a snapshot
+    (Data, 8 << 20),      // a round of the scrub; a received snapshot is synced
+    (Data, 16 << 20),     // the next segment is prepared
+    (Data, 64 << 20),     // a segment of the log
+    (Backlog, 16 << 20),  // the queue of received messages
+    (Backlog, 64 << 20),  // the entries that a leader keeps in memory
+    (Room, 4 << 20),      // a commit fits
+    (Room, 64 << 20),     // a segment fits
+    (Entries, 5000),      // the entries that a leader keeps for followers
+    (Entries, 10_000),    // the entries between two snapshots
 ];
 
 impl Quantity {

@@ -98,7 +98,7 @@ pub(crate) fn below_tls(socket: BoxSocket) -> BoxSocket {
     Box::new(BufReader::with_capacity(64 << 10, socket))
 }
 
-/// Registers a TCP socket with the current runtime instead of its old one. Works only on Unix.
+/// Moves a TCP socket to the I/O driver of the current runtime. Does nothing on systems other than Unix.
 pub(crate) fn register_here(socket: &mut BoxSocket) {
     // After an error the socket still works, but depends on its former runtime.
     if cfg!(unix)

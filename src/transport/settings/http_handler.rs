@@ -43,13 +43,15 @@ pub trait HttpHandler: Send + Sync + 'static {
     /// After [`Timeouts::head`](crate::transport::Timeouts::head) the future is dropped, and the client gets 503.
     fn answer(&self, request: HttpRequest) -> ResponseFuture;
 
-    /// Names another runtime for the requests of members to `target`. It must always be the same one, with I/O and time.
+    /// Returns the runtime that handles members' requests for the path `target`.
+    ///
+    /// `None` selects the transport's runtime. The handler may use only one other runtime, which must have I/O and timers enabled.
     ///
     /// The connection stays on that runtime until it gets another kind of request. On Unix, the later requests of a TCP
     /// connection are then answered even while the transport's thread is blocked.
     ///
-    /// [`answer`](Self::answer) and the events about the connection run there too. If that runtime is blocked, the connection
-    /// may outlive the stop of the transport.
+    /// The transport also calls [`answer`](Self::answer) and reports the connection's events on the returned runtime.
+    /// If the returned runtime is blocked, the connection may stay open after the transport has stopped.
     #[doc(hidden)]
     fn runtime(&self, target: &str) -> Option<Handle> {
         let _ = target;

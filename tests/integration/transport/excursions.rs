@@ -24,7 +24,8 @@ impl HttpHandler for Away {
     }
 }
 
-/// Requests the path `/home` or `/away`. Checks that the thread with this role has answered.
+/// Sends a request for `/home` or `/away`.
+/// Checks that the transport's thread answers `/home`, and the handler's thread answers `/away`.
 async fn ask(mut socket: BoxSocket, place: &str) -> BoxSocket {
     let request = format!("GET /{place} HTTP/1.1\r\nHost: a\r\n\r\n");
     socket.write_all(request.as_bytes()).await.unwrap();

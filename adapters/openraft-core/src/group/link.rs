@@ -55,7 +55,7 @@ pub struct Link<R: Release> {
     leaders: Mutex<Leaders<R>>,
     /// True if an answer to the leader was lost, and this node has not reported the loss yet.
     has_lost_answers: AtomicBool,
-    /// The answer to the last snapshot. It is sent once more if answers to its caller are lost.
+    /// This node's answer to the last snapshot. The node sends it again if the transport loses answers to the snapshot's sender.
     snapshot_answer: Mutex<Option<(Caller, Message)>>,
     /// The log id of the last membership. `None` before the first one.
     pub(super) membership: Mutex<Option<Option<R::LogId>>>,
@@ -270,7 +270,7 @@ impl<R: Release> Link<R> {
     /// Handles a lost answer. If `peer` is the leader, reports the loss now, or with the next answer if no stream is open.
     #[cold]
     fn lose_answer(&self, peer: MemberId) {
-        // Without its answer, the leader would wait for seconds, and then send the whole snapshot again.
+        // The lost answer may have been for a snapshot. The leader would then wait for seconds, and send the whole snapshot again.
         let repeated = self.snapshot_answer().take_if(|(caller, _)| caller.peer == peer);
         if let Some((Caller { number, .. }, answer)) = repeated {
             let _ =

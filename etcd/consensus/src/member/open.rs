@@ -157,7 +157,7 @@ impl<S: StateMachine> Member<S> {
         let replayed = last.index;
         let cannot_replay =
             |entry: &&Entry| committed(entry).request.is_some_and(|it| !machine.can_replay(it));
-        // A damaged state may name any index.
+        // Limit the search to the log. In a damaged database, `durable_index` can be arbitrarily large.
         let applied = snapshot.index + 1..=durable_index.min(last.index);
         let mut applied = applied.rev().filter_map(|it| raft.log().entry(it));
         let unreplayable = applied.find(cannot_replay).map_or(0, |entry| entry.index);

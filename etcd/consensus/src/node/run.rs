@@ -134,9 +134,10 @@ const LONG_STALL: Duration = Duration::from_secs(3);
 /// The transport needs this time to notice closed streams. A proposal sent on a closed stream would be lost.
 const RECONNECT_TIME: Duration = Duration::from_millis(50);
 
-/// The most bytes of requests that a follower forwards in one message, unless a single request is larger.
+/// The size limit of a message with forwarded requests. A larger request is sent alone.
 ///
-/// The leader can replicate a message only once all of it has arrived. On a slow link, all later writes wait for that replication.
+/// The leader must receive a whole message before it can replicate the requests in it.
+/// On a slow link, one large message would therefore delay all later writes.
 const FORWARDED_BYTES_MAX: usize = 256 << 10;
 
 impl<S: StateMachine> NodeLoop<S> {
@@ -221,7 +222,9 @@ impl<S: StateMachine> NodeLoop<S> {
         if self.member.suspects_leader() { 0 } else { self.waiters.lock().room() }
     }
 
-    /// Proposes waiting requests in one message: all of them at a leader, and up to [`FORWARDED_BYTES_MAX`] at a follower.
+    /// Proposes waiting requests in one message.
+    ///
+    /// A leader proposes all waiting requests. A follower proposes up to [`FORWARDED_BYTES_MAX`].
     fn propose(&mut self, proposals: &mut Vec<QueuedRequest<S::Outcome>>) {
         let (member, mut bytes) = (&mut self.member, 0);
         let fits = |proposal: &&QueuedRequest<S::Outcome>| {

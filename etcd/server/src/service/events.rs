@@ -23,7 +23,7 @@ pub(super) struct Events {
     stream: Arc<WatchStream>,
     /// The pending read of events from the disk, or the pause after a large read.
     reading: Option<BoxFuture<'static, Result<Option<WatchResponse>, Error>>>,
-    /// True if the stream has waited for the store's lock since its last read.
+    /// True if the watch stream has waited for the store's lock since it last read events.
     /// It waits at most once per read, so that continuous writes cannot starve it.
     has_deferred: bool,
 }
@@ -40,7 +40,8 @@ impl Events {
         self.reading.is_none().then_some(&self.stream)
     }
 
-    /// Pauses the stream while a slow write holds the store's lock. Returns true if a pause has begun.
+    /// Pauses the watch stream while a slow write holds the store's lock.
+    /// Returns true if this call has paused the stream.
     pub(super) fn defer_to_writer(&mut self) -> bool {
         let defers = self.reading.is_none()
             && !self.has_deferred

@@ -33,7 +33,7 @@ pub(crate) fn check_database(
 fn check(rows: &Snapshot, path: &Path) -> io::Result<()> {
     let failed = |error: raftwire_bolt::Error| io_error(path, &error.into());
     let Some(unsupported) = unsupported::in_database(rows).map_err(failed)? else { return Ok(()) };
-    // A flipped bit can look like a newer version.
+    // Verify the checksums first. A damaged version number must be reported as damage, not as a newer release.
     if rows.is_sealed() {
         rows.check().map_err(failed)?;
     }

@@ -12,13 +12,13 @@ use tokio::task::JoinSet;
 
 type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// The runtime on which a connection wants to run. `None` stands for that of the transport.
+/// The runtime on which a connection should run. `None` means the transport's runtime.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Place(Arc<Mutex<Option<Handle>>>);
 
 impl Place {
     /// Runs `work`, and moves it to another runtime whenever it calls [`go`](Self::go).
-    /// Dropping the returned future cancels `work`, wherever it runs.
+    /// Dropping the returned future cancels `work`, even while `work` runs on the other runtime.
     pub(super) async fn run(self, mut work: Work) {
         while let Some(leaving) = self.clone().stay(work, false).await {
             let Some(runtime) = self.wanted().clone() else { return };
@@ -40,7 +40,7 @@ impl Place {
         .await;
     }
 
-    /// Polls `work` until it ends. Returns it earlier if it wants to change the runtime.
+    /// Polls `work` to its end. Returns the unfinished `work` if `work` asks for another runtime.
     async fn stay(self, mut work: Work, is_away: bool) -> Option<Work> {
         let leaves = poll_fn(|cx| match work.as_mut().poll(cx) {
             Poll::Pending if self.is_away() != is_away => Poll::Ready(true),

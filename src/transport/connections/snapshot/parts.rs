@@ -40,7 +40,7 @@ pub(super) struct Opened {
     client: HttpClient,
     /// Whether both members use [`PartKind::Wait`] and [`BUSY`].
     pub(super) waits: bool,
-    /// The process that expects the snapshot, if it names itself.
+    /// The id of the receiving process. `None` if the response has no process id.
     pub(super) process: Option<Process>,
     /// Set if both members compress.
     #[cfg(feature = "compression")]

@@ -279,8 +279,8 @@ pub(super) async fn run(
     can_vote: bool,
 ) -> Result<(), MendError> {
     let dir = DataDir::new(config, config.world.disk());
-    // `stored_members` locks the file itself, so call it before taking the lock.
-    // A member that has fetched a copy has reached its peers, so its addresses need no check.
+    // Read the member list before locking the database file. `stored_members` takes the same lock.
+    // If a copy is already fetched, the stored addresses have worked. An empty list then skips their check.
     let stored = if fetched.is_none() { stored_members(&dir) } else { Some(Vec::new()) };
     let _locked = config.world.disk().open_database(&dir.database)?;
     // The leader may have sent a snapshot that is newer than the fetched copy.
@@ -326,8 +326,8 @@ async fn fetch_while_stopped(
     let (owner, commit) = (log.owner, log.commit);
     let fetcher = Fetcher { config, owner, commit, client, request, member: None };
     if can_vote && allowed.is_ok() {
-        // Mending while running needs memory for two indexes, and a file with the right addresses of the other members.
-        // Without either, finish the transfer first.
+        // A running member needs memory for a second key index to mend itself. It also takes the peers' addresses from its database.
+        // If memory is short or those addresses are damaged, fetch the whole copy before the member starts.
         let file_bytes = config.world.disk().open_to_read(&dir.database)?.length()?;
         let lacks_memory = config.host.memory_bytes.is_some_and(|limit| file_bytes > limit / 4);
         let is_peer = |it: &&MemberJson| it.id != owner.member && !log.has_removed(MemberId(it.id));
@@ -359,7 +359,9 @@ async fn fetch_while_stopped(
     fetcher.fetch_when_present(&known).await
 }
 
-/// Returns whether a member in the database has addresses, and the log has each of them for that member.
+/// Returns whether the raft log confirms the addresses that the database stores for a member.
+///
+/// Returns false if the database stores no valid address for the member.
 fn is_logged(stored: &MemberJson, logged: &Addresses) -> bool {
     let (urls, logged) = (stored.urls(), logged.get(&MemberId(stored.id)));
     !urls.is_empty() && logged.is_some_and(|logged| urls.iter().all(|url| logged.contains(url)))

@@ -539,7 +539,7 @@ fn large_writes_that_have_waited_at_a_follower_do_not_hold_up_the_leaders_client
         with_cluster(plan, async |cluster| {
             let (leader, followers) = roles(cluster);
             let client = &mut Client { patience: ms(9000), ..Client::at(cluster, leader.number) };
-            // The follower sends more slowly than the leader, so its writes need not queue at the leader.
+            // Slow down the follower's link, so that the leader can replicate each write before the next one arrives.
             network::with(|it| it.delays.insert(followers[0].number, ms(30)));
             hang(followers[0], Area::Log, ms(900));
             must_succeed(client, "KV/Put", plain_put("small", "")).await;

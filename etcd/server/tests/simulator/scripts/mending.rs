@@ -73,7 +73,7 @@ fn a_member_mends_itself_under_load_and_keeps_its_id() {
                 _ => {
                     host.kill();
                     flip(host);
-                    // With a high latency, the copy takes so long that the member starts with its damaged file first.
+                    // A high latency delays the healthy copy. The member then starts with its damaged file before the copy arrives.
                     network::with(|it| it.latency = it.latency.max(ms(50 * (case.seed % 2))));
                 }
             }
@@ -268,7 +268,8 @@ fn a_removed_member_gets_no_further_part_of_a_copy() {
     });
 }
 
-/// Gives the log of `host` the addition of a learner, but not its removal. A snapshot brings that instead.
+/// Adds a learner, and removes it while `host` is down.
+/// `host` then catches up by a snapshot, so its log has the addition but not the removal.
 async fn miss_a_removal(cluster: &'static Cluster, leader: &Host, host: &'static Host) {
     let client = &mut Client::at(cluster, leader.number);
     let learner = retry(async || add_member(client, 4, true).await.ok()).await;
@@ -361,7 +362,7 @@ fn a_damaged_member_takes_no_copy_that_lacks_an_entry_of_its_log() {
             let (leader, followers) = roles(cluster);
             let (host, behind) = (followers[0], followers[1].take_down());
             put(&mut Client::at(cluster, leader.number), "acknowledged", 0).await.unwrap();
-            // Now only the damaged member has that write, and the only healthy one has an older file.
+            // After the leader stops, the damaged member is the only running member with the acknowledged write.
             let absent = leader.take_down();
             let _no_restart = restart_damaged(&[host]).await;
             drop(behind);
