@@ -9,7 +9,7 @@
 use super::Member;
 use crate::config::CATCH_UP_ENTRIES;
 use crate::state_machine::StateMachine;
-use raftwire_raft::{Progress, Role};
+use raftwire_raft::{Progress, ProgressState, Role};
 use tracing::warn;
 
 /// This many bytes of entries stay in memory even if all members have them. A member that joins a young cluster then
@@ -60,9 +60,13 @@ impl<S: StateMachine> Member<S> {
 
     /// Returns the index after which this leader keeps the entries for a follower.
     ///
-    /// Waiting for a slow follower is cheaper than sending it a snapshot.
+    /// Waiting for a slow follower is cheaper than sending it a snapshot. If the operator has lowered the number
+    /// of kept entries, the leader does not wait for a follower that is unreachable, and neither does etcd.
     fn awaited_after(&self, follower: &Progress) -> Option<u64> {
-        let matched = (follower.is_active && follower.matched > 0).then_some(follower.matched);
+        let is_lowered = self.config.catch_up_entries < CATCH_UP_ENTRIES;
+        let is_awaited =
+            follower.is_active && !(is_lowered && follower.state == ProgressState::Probe);
+        let matched = (is_awaited && follower.matched > 0).then_some(follower.matched);
         let index = self.backlogs.start_of(follower).or(matched)?;
         (self.raft.role() == Role::Leader && index >= self.raft.log().floor()).then_some(index)
     }

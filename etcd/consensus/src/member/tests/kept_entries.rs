@@ -107,6 +107,20 @@ fn a_follower_gets_entries_from_the_disk_unless_a_snapshot_is_much_smaller() {
 }
 
 #[test]
+fn a_lowered_setting_keeps_entries_for_a_slow_follower_but_not_for_an_unreachable_one() {
+    for is_unreachable in [false, true] {
+        let mut cluster = Cluster::new(3);
+        cluster.members[0].config.catch_up_entries = 10;
+        if is_unreachable {
+            cluster.members[0].report_unreachable(MemberId(3));
+        }
+        cluster.members[0].propose((0..30).map(put)).unwrap();
+        cluster.settle_without(3);
+        assert_eq!(catch_up(&mut cluster), is_unreachable);
+    }
+}
+
+#[test]
 fn a_follower_gets_a_snapshot_if_its_entries_are_damaged() {
     use std::os::unix::fs::FileExt;
     let mut cluster = cluster_with_backlog(2_000_000);
