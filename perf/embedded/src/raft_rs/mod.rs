@@ -342,7 +342,7 @@ impl Loop {
         let now = Instant::now();
         run.record_commits(open, now);
         if run.proposed > 0 && now >= run.end {
-            let is_idle = open == 0 && run.pausing == 0;
+            let is_idle = run.applied == run.proposed && run.pausing == 0;
             if is_idle && (from != LEADER || raft.prs().iter().all(|it| it.1.matched == last)) {
                 self.run.take().map(|run| run.done.send(run.proposed));
             }

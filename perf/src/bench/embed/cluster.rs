@@ -165,9 +165,13 @@ impl Cluster {
     pub(super) fn find_skip(&mut self, operations: u64) -> Result<Option<String>, String> {
         let Some(confirmed) = &mut self.confirmed else { return Ok(None) };
         *confirmed += operations;
+        // A follower may apply its writes before the leader does, so the leader must wait for the writer's index.
+        let request = Await { id: LEADER + self.writer as u64, index: 0 };
+        let writer: Applied =
+            self.processes[self.writer].ask("applied", request, ANSWER_TIME_MAX)?;
         let mut leader: Option<Applied> = None;
         for (id, at) in (LEADER..=3).zip((0..self.processes.len()).cycle()) {
-            let request = Await { id, index: leader.map_or(0, |it| it.index) };
+            let request = Await { id, index: leader.unwrap_or(writer).index };
             let applied: Applied = self.processes[at].ask("applied", request, ANSWER_TIME_MAX)?;
             if applied.count != *confirmed {
                 let count = applied.count;
