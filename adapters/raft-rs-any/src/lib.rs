@@ -87,6 +87,8 @@ pub fn config(id: MemberId, cluster: ClusterId) -> TransportConfig {
     config.codec.dialect = Dialect::RaftRs;
     config.cleartext = Cleartext::Refuse;
     config.is_duplex = true;
+    // A busy follower puts many writes into one proposal. As HTTP requests, only one of them would pass in each round trip.
+    config.large_bytes = 1 << 20;
     // raft-rs builds a refused snapshot again at each heartbeat. Many groups would take quadratic time to catch up.
     config.snapshot_limits.waiting_bytes_max = 64 << 20;
     config

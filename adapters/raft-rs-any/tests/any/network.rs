@@ -171,6 +171,25 @@ async fn groups_share_a_transport() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_far_follower_forwards_many_large_proposals_in_one_round_trip() {
+    let lan = Lan::new();
+    let [follower, leader] = [1, 2].map(|id| {
+        let host =
+            Host::<Build>::start(id, |it| (it.dial, it.urls) = (Some(lan.dialer(id)), Vec::new()));
+        host.network.set_peer(3 - id, Links::address(3 - id)).unwrap();
+        lan.plug(id, host.network.transport());
+        lan.delay(id, 10_000);
+        host
+    });
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let mut proposal = message(MsgPropose, 1, 2);
+    proposal.entries[0].data = vec![0; 70_000].into();
+    follower.network.send(vec![proposal; 8]);
+    tokio::time::sleep(Duration::from_millis(70)).await;
+    assert_eq!(leader.inputs.try_iter().filter(|it| matches!(it, Input::Message(_))).count(), 8);
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_slower_follower_gets_few_writes() {
     let lan = Lan::new();
     let mut nodes = [(1, 0), (2, 100), (3, 150)].map(|(id, microseconds)| {
