@@ -56,8 +56,8 @@ build() (
     for kind in level=4 inline-8bit-counters pc-table; do
         options="$options -Cllvm-args=-sanitizer-coverage-$kind"
     done
-    # Traced comparisons help to guess bytes. The decoders of streams get generated sessions, and are twice as fast without.
-    if echo "$names" | grep -qvxE '(msgappv2|msgapp|message|groups)_decode'; then
+    # Traced comparisons help to guess bytes. The codecs of streams get generated sessions, and are twice as fast without.
+    if echo "$names" | grep -qvxE '(msgappv2|msgapp|message|groups)_(de|en)code'; then
         options="$options -Cllvm-args=-sanitizer-coverage-trace-compares"
         case $host in *-linux-*) options="$options -Cllvm-args=-sanitizer-coverage-stack-depth" ;; esac
     fi
@@ -100,7 +100,7 @@ flags() {
     call_frames) echo "-max_len=512" ;;
     bolt_open) echo "-max_len=16386" ;;
     # Nearly each session runs some loop a new number of times. Keeping and weighing all these took two thirds of the time.
-    *_decode | framed | stream_receive) echo "-dict=fuzz/dict/stream.dict -max_len=16384 -entropic=0 -use_counters=0 -reduce_inputs=0" ;;
+    *_decode | *_encode | framed | stream_receive) echo "-dict=fuzz/dict/stream.dict -max_len=16384 -entropic=0 -use_counters=0 -reduce_inputs=0" ;;
     http_body) echo "-dict=fuzz/dict/http.dict -max_len=20480" ;;
     *_connection) echo "-dict=fuzz/dict/http.dict -max_len=4096" ;;
     http_*) echo "-dict=fuzz/dict/http.dict -max_len=2048" ;;

@@ -139,6 +139,13 @@ mod tests {
     }
 
     #[test]
+    fn both_streams_encode_seeded_sessions() {
+        for target in ["msgappv2_encode", "message_encode"] {
+            run(target, 2000);
+        }
+    }
+
+    #[test]
     fn raftpb_decodes_seeded_messages() {
         for target in ["raftpb_message", "raftpb_entry", "raftpb_others"] {
             run(target, 1000);

@@ -34,7 +34,7 @@ const TABLES: &[&[(&str, Body)]] = &[
 /// The input that is running.
 static CURRENT: Mutex<Vec<u8>> = Mutex::new(Vec::new());
 
-/// Lets a panic also print its session, if the target `name` decodes sessions.
+/// Lets a panic also print its session, if the target `name` works on sessions.
 pub fn print_failures(name: &'static str) {
     // libFuzzer's panic hook never returns. Removing that hook restores the standard library's hook.
     drop(panic::take_hook());

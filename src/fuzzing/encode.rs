@@ -1,17 +1,21 @@
 //! Fuzz targets for the encoders of both streams.
 //!
-//! The input is the header of the stream targets, followed by choices of messages. Properties:
+//! A recipe stands for the messages and the limits of a [`Session`]. A raw input is the header of the stream targets,
+//! followed by choices of messages. Properties:
 //!
 //! - The naive encoder writes the same frames, in both modes and each dialect.
-//! - Strict mode rejects exactly what the rules forbid. Then it queues nothing and keeps its state.
+//! - The encoder rejects exactly the frames that exceed a limit of the naive decoder, and those that strict mode forbids.
+//!   It then queues nothing and keeps its state.
 //! - The queue keeps the order of its bytes, however it is written.
 //! - Decoding returns what the frames carry.
 
-use super::carried::carried;
+use super::carried::{carried, may_become_too_deep};
 use super::codecs::{self, BLOCK_BYTES, Stream};
+use super::compare::assert_same;
 use super::env::Env;
 use super::input::Input;
-use super::{decode, naive};
+use super::session::{Check, Session};
+use super::{Choices, decode, naive};
 use crate::buf::WriteQueue;
 use crate::codec::{CodecConfig, Deviations, FrameKind, Limits, Mode, msgappv2};
 use crate::error::EncodeErrorKind;
@@ -23,6 +27,9 @@ use std::io::IoSlice;
 const MESSAGES_MAX: usize = 64;
 
 pub(super) fn stream(stream: Stream, input: &[u8], env: &Env) {
+    if Choices::of(input).is_some() {
+        return generated(stream, &Session::read(stream.into(), input), env);
+    }
     let mut input = Input(input);
     let mut config = decode::config(&mut input);
     other_end(&mut config);
@@ -46,6 +53,26 @@ pub(super) fn stream(stream: Stream, input: &[u8], env: &Env) {
     queue_keeps_order(stream, &config, &messages, sizes);
 }
 
+/// Encodes the messages of a session again. Its limits are near the sizes of its frames.
+fn generated(stream: Stream, session: &Session, env: &Env) {
+    let mut config = session.config.clone();
+    let unlimited = CodecConfig { limits: Limits::default(), ..config.clone() };
+    let frames = naive::frames(session.format, &unlimited, &session.bytes).frames;
+    let messages = frames.into_iter().map(|(_, frame)| frame.message);
+    let messages = Vec::from_iter(messages.filter(|it| !may_become_too_deep(it)));
+    other_end(&mut config);
+    if !session.gets(Check::Strict) && !session.gets(Check::StrictCuts) {
+        config.mode = Mode::AsEtcd;
+    }
+    let (written, bytes) = equals_naive(stream, &config, &messages);
+    if session.gets(Check::StrictCuts) || session.gets(Check::Encoding) {
+        decodes(stream, &config, &written, &bytes, env);
+    } else if session.gets(Check::InPlace) {
+        let sizes = session.arrivals[0].sizes.iter().copied();
+        queue_keeps_order(stream, &config, &messages, sizes.chain(std::iter::repeat(BLOCK_BYTES)));
+    }
+}
+
 /// Swaps the settings of sender and receiver.
 fn other_end(config: &mut CodecConfig) {
     std::mem::swap(&mut config.local, &mut config.remote);
@@ -63,18 +90,19 @@ fn equals_naive<'a>(
     let mut queue = WriteQueue::new();
     let mut state = (0, 0);
     let (mut written, mut bytes) = (Vec::new(), Vec::new());
-    for message in messages {
+    for (position, message) in messages.iter().enumerate() {
         let before = state;
         let (kind, frame) = naive::encode(stream, &mut state, message, config);
         let strict =
             config.mode == Mode::AsEtcd || naive::is_strict(stream, before, message, config);
+        let fits = config.limits == Limits::default()
+            || naive::frames(stream.into(), config, &frame).end == naive::End::Clean;
         let (len, slices, copied) = (queue.len(), queue.slices(), queue.copied_bytes());
         match encoder.encode(message, &mut queue) {
             Ok(found) => {
                 assert_eq!(found, kind);
-                assert!(strict, "strict mode must reject {message:?}");
-                assert!(is_within(&config.limits, kind, frame.len() as u64));
-                assert!(message.entries.len() as u64 <= config.limits.entries_max);
+                assert!(strict, "strict mode must reject message {position}");
+                assert!(fits, "message {position} exceeds {:?}", config.limits);
                 bytes.extend_from_slice(&frame);
                 assert_eq!(queue.len(), bytes.len(), "the queue knows its length");
                 written.push((message, kind));
@@ -87,7 +115,7 @@ fn equals_naive<'a>(
                     EncodeErrorKind::Entries { count, limit } => count > limit,
                     _ => false,
                 };
-                assert!(limit || !strict, "{error}");
+                assert!(limit && !fits || !strict, "message {position} is valid: {error}");
                 let unchanged = (queue.len(), queue.slices(), queue.copied_bytes());
                 assert_eq!(unchanged, (len, slices, copied), "{error}");
                 state = before;
@@ -98,17 +126,19 @@ fn equals_naive<'a>(
             assert_eq!((found.term, found.index), state);
         }
     }
-    let queued = queue.copy_to_bytes(queue.len());
-    assert_eq!(queued, bytes, "the bytes differ from those of the naive encoder");
+    assert_same_bytes(&queue.copy_to_bytes(queue.len()), &bytes);
     (written, bytes)
 }
 
-fn is_within(limits: &Limits, kind: FrameKind, len: u64) -> bool {
-    match kind {
-        FrameKind::LinkHeartbeat => true,
-        FrameKind::AppEntries => len <= limits.frame_bytes_max,
-        FrameKind::MsgApp => len - 9 <= limits.message_bytes_max,
-        FrameKind::Message => len - 8 <= limits.message_bytes_max,
+/// Compares the bytes with those of the naive encoder. Prints only the first difference.
+#[track_caller]
+fn assert_same_bytes(found: &[u8], expected: &[u8]) {
+    if found != expected {
+        let at = found.iter().zip(expected).take_while(|(one, other)| one == other).count();
+        let [found, expected] = [found, expected].map(|it| &it[at..it.len().min(at + 24)]);
+        panic!(
+            "from byte {at} on, the encoder wrote {found:02x?}, and the naive one {expected:02x?}"
+        );
     }
 }
 
@@ -123,7 +153,7 @@ fn decodes(stream: Stream, config: &CodecConfig, written: &Written<'_>, bytes: &
     for (frame, (message, kind)) in outcome.frames.iter().zip(written) {
         assert_eq!(frame.kind, *kind);
         let expected = carried(message, *kind, config.dialect, config.local.0, config.remote.0);
-        assert_eq!(frame.message, expected);
+        assert_same(&frame.message, &expected, "a message arrives changed");
     }
 }
 
@@ -148,7 +178,7 @@ fn queue_keeps_order(
     while !queue.is_empty() {
         write(&mut queue, sizes.next().unwrap_or(1), &mut written);
     }
-    assert!(written == expected, "the queue keeps its order");
+    assert_same_bytes(&written, &expected);
     assert_eq!((queue.slices(), queue.chunk()), (0, &[][..]));
 }
 

@@ -85,7 +85,7 @@ impl Session {
     /// How many choices at the start of a recipe decide its cost: its scale and its check.
     pub const COST_BYTES: usize = 3;
 
-    /// Returns the session that `input` stands for, if `target` decodes sessions.
+    /// Returns the session that `input` stands for, if `target` works on sessions.
     #[must_use]
     pub fn of_target(target: &str, input: &[u8]) -> Option<Self> {
         Some(match target {
@@ -94,6 +94,8 @@ impl Session {
             "groups_decode" => Self::read(Format::Groups, input),
             "msgapp_decode" => Self::read(Format::Etcd2, input),
             "framed" => Self::read_either(input),
+            "msgappv2_encode" => Self::generate(&[Format::MsgAppV2], Choices::of(input)?),
+            "message_encode" => Self::generate(&[Format::Message], Choices::of(input)?),
             "stream_receive" => Self::from_choices(Choices::of(input)?.0),
             _ => return None,
         })
@@ -152,7 +154,7 @@ impl Session {
         let mut written = Writer::write(format, &config, scale, choices);
         config.limits = limits(&mut later, &written);
         if later.one_in(8) {
-            written.bytes.truncate(near_border(&mut later, &written));
+            written.bytes.truncate(near_border(&mut later, &written.borders));
         }
         let arrivals = vec![arrival(&mut later, &written)];
         Self { format, config, bytes: written.bytes, arrivals, check: Some(check) }
@@ -207,26 +209,36 @@ fn arrival(choices: &mut Choices<'_>, written: &Written) -> Arrival {
         block_bytes: choices.pick(&[4 << 10, 4 << 10, 4 << 10, 5000, 16 << 10, 256 << 10]),
         spare_bytes: choices.one_in(4).then(|| choices.pick(&[0, 0, 4 << 10, 20 << 10])),
     };
-    let mut ends: Vec<usize> = match choices.below(16) {
+    let ends = match choices.below(16) {
         0 | 1 => Vec::new(),
         2..5 => written.frame_ends.clone(),
-        5..13 => (0..=choices.below(3)).map(|_| near_border(choices, written)).collect(),
-        13 => (near_border(choices, written)..).take(24).collect(),
+        5..13 => ends_near(choices, &written.borders),
+        13 => (near_border(choices, &written.borders)..).take(24).collect(),
         14 => {
             let early = choices.pick(&[0, 0, 1, 7]);
             written.borders.iter().take(64).map(|border| border.saturating_sub(early)).collect()
         }
         _ => (0..written.bytes.len()).step_by(written.bytes.len() / 16 + 1).collect(),
     };
+    Arrival { sizes: sizes_between(ends), memory }
+}
+
+/// Returns up to three offsets, each at or near one of the `borders`.
+pub(super) fn ends_near(choices: &mut Choices<'_>, borders: &[usize]) -> Vec<usize> {
+    (0..=choices.below(3)).map(|_| near_border(choices, borders)).collect()
+}
+
+/// Returns the sizes of the reads that end at these offsets.
+pub(super) fn sizes_between(mut ends: Vec<usize>) -> Vec<usize> {
     ends.sort_unstable();
     let mut start = 0;
     let sizes = ends.into_iter().map(|end| end - std::mem::replace(&mut start, end));
-    Arrival { sizes: sizes.filter(|size| *size > 0).collect(), memory }
+    sizes.filter(|size| *size > 0).collect()
 }
 
-/// Returns an offset at or near the border between two fields of a frame.
-fn near_border(choices: &mut Choices<'_>, written: &Written) -> usize {
-    let border = choices.pick(&written.borders);
+/// Returns an offset at or near one of the `borders`.
+fn near_border(choices: &mut Choices<'_>, borders: &[usize]) -> usize {
+    let border = choices.pick(borders);
     border.saturating_add_signed(
         choices.pick(&[0, 0, 0, 0, 0, -1, -1, 1, 1, -2, 2, 3, -4, -7, 9, 19]),
     )

@@ -1,6 +1,7 @@
 //! Generates messages from the bytes of a fuzzer. Any bytes give a valid case.
 
 use crate::model::{Model, ModelEntry, TYPES};
+use crate::seed;
 use arbitrary::{Arbitrary, Result, Unstructured};
 use bytes::Bytes;
 use raftwire::buf::SHARE_BYTES_MIN;
@@ -32,7 +33,7 @@ impl Case {
     /// Generates a case, for a fuzzer that has only bytes. Any bytes give a case.
     #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Self {
-        Self::generate(&mut Source(&mut Unstructured::new(bytes)))
+        Self::generate(&mut Source(&mut Unstructured::new(&seed::expand(bytes))))
     }
 
     /// Returns the messages that a transport would pass to raft, if `M` knows their types.
@@ -74,6 +75,10 @@ impl<'a> Arbitrary<'a> for Case {
     fn arbitrary(bytes: &mut Unstructured<'a>) -> Result<Self> {
         Ok(Self::generate(&mut Source(bytes)))
     }
+
+    fn arbitrary_take_rest(bytes: Unstructured<'a>) -> Result<Self> {
+        Ok(Self::from_bytes(bytes.take_rest()))
+    }
 }
 
 /// Returns a strategy of proptest for a [`Case`].
@@ -87,7 +92,9 @@ impl<'a> Arbitrary<'a> for Case {
 #[cfg(feature = "proptest")]
 pub fn cases() -> impl proptest::strategy::Strategy<Value = Case> {
     use proptest::prelude::{Strategy, any};
-    proptest::collection::vec(any::<u8>(), 0..1000).prop_map(|bytes| Case::from_bytes(&bytes))
+    // No input is a seed here, so that fewer bytes always give a simpler case.
+    proptest::collection::vec(any::<u8>(), 0..1000)
+        .prop_map(|bytes| Case::generate(&mut Source(&mut Unstructured::new(&bytes))))
 }
 
 /// Turns bytes into values. After the last byte, all values are the simplest ones.
@@ -118,6 +125,7 @@ impl<'b> Source<'_, 'b> {
         let len = match self.any::<u8>() {
             ..0x20 => return None,
             long @ 0xfc.. => SHARE_BYTES_MIN - 2 + usize::from(long & 3),
+            0xf8.. => usize::from(self.any::<u16>()) % SHARE_BYTES_MIN,
             short => usize::from(short - 0x20),
         };
         Some((0..=u8::MAX).cycle().skip(self.any::<u8>().into()).take(len).collect())

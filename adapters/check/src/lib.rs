@@ -46,6 +46,9 @@
 //! });
 //! ```
 //!
+//! Install the tool with `cargo install --locked cargo-fuzz`. The target needs no corpus and no options.
+//! An input of up to eight bytes is the seed of a random case, so that large numbers appear from the start.
+//!
 //! With the feature `proptest`, `cases()` is a strategy for the same cases.
 //! With the feature `sessions`, a `Session` gives your type the slightly damaged streams of raftwire's own fuzz targets.
 //!
@@ -73,6 +76,7 @@ mod model;
 #[cfg(feature = "allocations")]
 mod report;
 mod round_trip;
+mod seed;
 #[cfg(feature = "sessions")]
 mod session;
 

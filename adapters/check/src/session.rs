@@ -1,5 +1,6 @@
 //! The sessions of raftwire's own fuzz targets, for an embedder's message type.
 
+use crate::seed;
 use arbitrary::{Arbitrary, Result, Unstructured};
 use raftwire::fuzzing;
 use raftwire::raftpb::RaftMessage;
@@ -30,10 +31,10 @@ use std::time::Instant;
 pub struct Session(fuzzing::Session);
 
 impl Session {
-    /// Generates a session from any bytes. A few hundred are enough.
+    /// Generates a session from any bytes. A few hundred are enough, and up to eight are the seed of a random session.
     #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Self {
-        Self(fuzzing::Session::from_choices(bytes))
+        Self(fuzzing::Session::from_choices(&seed::expand(bytes)))
     }
 
     /// Decodes the stream up to its first error, and returns the messages without link heartbeats.

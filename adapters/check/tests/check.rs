@@ -1,5 +1,6 @@
 //! Correct message types pass, and each mistake fails with its own advice.
 
+use arbitrary::{Arbitrary, Unstructured};
 use bytes::Bytes;
 use raft_proto::eraftpb;
 use raftwire::buf::{Charge, VecPool};
@@ -9,6 +10,7 @@ use raftwire::raftpb::{
 use raftwire_check::{Case, Session, cases, check};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 const NO_FLAW: u8 = 0;
 const SWAPS_TERMS: u8 = 1;
@@ -19,6 +21,7 @@ const COPIES_DATA: u8 = 5;
 const ALLOCATES_IN_HEAD: u8 = 6;
 const HAS_EMPTY_CONTEXT: u8 = 7;
 const REFUSES_HEARTBEATS: u8 = 8;
+const NARROWS_TERM: u8 = 9;
 
 /// A type without snapshots, types of entries and read indexes.
 struct Own<const FLAW: u8> {
@@ -46,6 +49,7 @@ impl<const FLAW: u8> RaftMessage for Own<FLAW> {
         match FLAW {
             SWAPS_TERMS => Head { term: head.log_term, log_term: head.term, ..head },
             NARROWS_COMMIT => Head { commit: head.commit & u64::from(u32::MAX), ..head },
+            NARROWS_TERM => Head { term: head.term & u64::from(u32::MAX), ..head },
             ALLOCATES_IN_HEAD => *std::hint::black_box(Box::new(head)),
             _ => head,
         }
@@ -74,7 +78,7 @@ impl<const FLAW: u8> RaftMessage for Own<FLAW> {
 
     fn vec_pool() -> &'static VecPool<Entry> {
         // Each flaw has its own pool, so that no test gets the lists of another.
-        static POOLS: [VecPool<Entry>; 9] = [const { VecPool::new() }; 9];
+        static POOLS: [VecPool<Entry>; 10] = [const { VecPool::new() }; 10];
         &POOLS[usize::from(FLAW)]
     }
 
@@ -175,6 +179,20 @@ fn correct_types_decode_sessions() {
 #[should_panic(expected = "differs from that of raftwire's `Message`")]
 fn a_session_shows_a_wrong_field() {
     decode_sessions::<Own<NARROWS_COMMIT>>();
+}
+
+#[test]
+fn the_first_inputs_of_a_fuzzer_show_a_term_of_32_bits() {
+    let (mut cases, mut sessions) = (0, 0);
+    for byte in 0..100 {
+        let input = || Unstructured::new(std::slice::from_ref(&byte));
+        let case = Case::arbitrary_take_rest(input()).unwrap();
+        let session = Session::arbitrary_take_rest(input()).unwrap();
+        cases += usize::from(case.round_trip::<Own<NARROWS_TERM>>().is_err());
+        let decode = AssertUnwindSafe(|| session.decode::<Own<NARROWS_TERM>>().len());
+        sessions += usize::from(catch_unwind(decode).is_err());
+    }
+    assert!(cases >= 10 && sessions >= 10, "{cases} cases and {sessions} sessions of 100");
 }
 
 proptest::proptest! {

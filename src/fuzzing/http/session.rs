@@ -63,12 +63,38 @@ pub(in crate::fuzzing) fn chunked(choices: &mut Choices<'_>, payload: &[u8]) -> 
     chunks(choices, payload).concat()
 }
 
+/// Returns `payload` as a chunked body that may have a flaw, and the borders of its size lines, data and line ends.
+#[cfg(feature = "net")]
+pub(in crate::fuzzing) fn chunked_with_borders(
+    choices: &mut Choices<'_>,
+    payload: &[u8],
+) -> (Vec<u8>, Vec<usize>) {
+    let mut pieces = chunks(choices, payload);
+    if choices.one_in(3) {
+        add_flaw(choices, &mut pieces);
+    }
+    let (mut body, mut borders) = (Vec::new(), Vec::new());
+    for piece in pieces {
+        let line_bytes = piece.iter().position(|byte| *byte == b'\n').map_or(0, |at| at + 1);
+        let ends = [line_bytes, piece.len().saturating_sub("\r\n".len()), piece.len()];
+        borders.extend(ends.map(|end| body.len() + end));
+        body.extend(piece);
+    }
+    (body, borders)
+}
+
 /// Returns a raw input for the target `http_body`.
 pub(super) fn body(mut choices: Choices<'_>) -> Vec<u8> {
     let header = vec![0, choices.byte()];
     let len = choices.length(8 << 10);
     let payload = choices.payload(len);
     let mut pieces = chunks(&mut choices, &payload);
+    add_flaw(&mut choices, &mut pieces);
+    [header, pieces.concat(), choices.bytes(4).into()].concat()
+}
+
+/// Inserts a size line, or damages one of the `pieces`. A quarter of the calls change nothing.
+fn add_flaw(choices: &mut Choices<'_>, pieces: &mut Vec<Vec<u8>>) {
     let at = choices.below(pieces.len());
     match choices.below(4) {
         0 => {}
@@ -78,7 +104,6 @@ pub(super) fn body(mut choices: Choices<'_>) -> Vec<u8> {
         }
         _ => choices.damage(&mut pieces[at]),
     }
-    [header, pieces.concat(), choices.bytes(4).into()].concat()
 }
 
 /// Returns each chunk, and then the trailers. Some size lines and trailers are as long as their limits allow.

@@ -27,7 +27,7 @@ use crate::fuzzing::compare::assert_same;
 use crate::fuzzing::env::Env;
 use crate::fuzzing::http::naive::{self, Decoded};
 use crate::fuzzing::input::Input;
-use crate::fuzzing::session::{Arrival, Check, Format, Session};
+use crate::fuzzing::session::{Arrival, Check, Format, Session, ends_near, sizes_between};
 use crate::fuzzing::{Choices, decode, groups, http};
 use crate::http::{BodyError, BodyErrorKind, HeadLimits, ResponseHead};
 use crate::raftpb::{Message, MessageType, RaftMessage};
@@ -136,12 +136,18 @@ impl Case {
         Self::new(stream, framing, &codec, has_groups)
     }
 
-    /// Returns the case and the body for a session.
-    fn generate(session: &Session, choices: &mut Choices<'_>) -> (Self, Vec<u8>) {
-        let payload = &session.bytes;
+    /// Returns the case, the body, and the sizes of the body's first reads for a session.
+    fn generate(session: &Session, choices: &mut Choices<'_>) -> (Self, Vec<u8>, Vec<usize>) {
+        let (payload, mut sizes) = (&session.bytes, session.arrivals[0].sizes.clone());
         let mode = choices.pick(&[Mode::Strict, Mode::AsEtcd]);
         let (framing, body) = match choices.below(8) {
-            0..6 => (Framing::Chunked, http::session::chunked(choices, payload)),
+            0..6 => {
+                let (body, borders) = http::session::chunked_with_borders(choices, payload);
+                if choices.one_in(2) {
+                    sizes = sizes_between(ends_near(choices, &borders));
+                }
+                (Framing::Chunked, body)
+            }
             6 => (Framing::UntilClose, payload.clone()),
             _ => (
                 Framing::Length(
@@ -151,7 +157,8 @@ impl Case {
             ),
         };
         let codec = CodecConfig { mode, ..session.config.clone() };
-        (Self::new(session.stream(), framing, &codec, session.format == Format::Groups), body)
+        let has_groups = session.format == Format::Groups;
+        (Self::new(session.stream(), framing, &codec, has_groups), body, sizes)
     }
 
     fn new(stream: Stream, framing: Framing, codec: &CodecConfig, has_groups: bool) -> Self {
@@ -277,9 +284,9 @@ pub(in crate::fuzzing) fn stream_receive(input: &[u8], env: &Env) {
             let session = Session::from_choices(choices.0);
             // The session may consume the whole recipe. So the HTTP body is generated from the reversed recipe.
             let backwards = Vec::from_iter(choices.0.iter().rev().copied());
-            let (case, body) = Case::generate(&session, &mut Choices(&backwards));
+            let (case, body, sizes) = Case::generate(&session, &mut Choices(&backwards));
             let head_bytes = case.framing.head(case.has_groups).len();
-            let cuts = [&[head_bytes], &session.arrivals[0].sizes[..]].concat();
+            let cuts = [&[head_bytes], &sizes[..]].concat();
             (case, body, cuts, session.gets(Check::Memory) && session.bytes.len() <= 64 << 10)
         }
         None => {
