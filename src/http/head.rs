@@ -245,6 +245,9 @@ impl<'a> Input<'a> {
         if let Some(allowed) = bytes.get(..limits.bytes_max) {
             (visible, behind) = (allowed, Some(HeadErrorKind::TooLong));
         }
+        // A body may follow, and searching it would cost more than parsing the head.
+        let end = visible.windows(4).position(|it| it == b"\r\n\r\n");
+        visible = end.and_then(|at| visible.get(..at + 4)).unwrap_or(visible);
         let mut last = None;
         let is_bare = |byte: &u8| {
             let before = last.replace(*byte);
