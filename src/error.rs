@@ -21,12 +21,24 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fault {
-    /// The peer, or the network: the received bytes are invalid.
+    /// The peer, or a proxy before it: the received bytes are invalid, or the peer is not ready.
     Peer,
-    /// The caller: its message is invalid.
+    /// The caller: its message is invalid, or its handler has panicked.
     Caller,
-    /// This process: its memory budget was exhausted for too long.
+    /// This process: its memory budget was exhausted for too long, or it cannot read a snapshot.
     Local,
+    /// The network, or a peer that is down.
+    Network,
+    /// The settings of either member, such as a secret, a certificate, an id or an address.
+    Settings,
+}
+
+impl Fault {
+    /// Returns whether another attempt can succeed without a change of the program or its settings.
+    #[must_use]
+    pub const fn is_transient(self) -> bool {
+        !matches!(self, Self::Caller | Self::Settings)
+    }
 }
 
 /// Received bytes cannot be decoded.

@@ -137,6 +137,8 @@ mod settings;
 
 #[doc(inline)]
 pub use crate::axum_server_acceptor;
+#[doc(no_inline)]
+pub use crate::error::Fault;
 pub use api::Transport;
 pub use api::burst::Burst;
 pub use api::by_address::call_address;
@@ -174,9 +176,12 @@ pub use report::json_stats::{
 };
 pub use report::measurements::ProbeStats;
 pub use report::message_class::MessageClass;
+#[doc(hidden)]
+pub use report::names::MemberNames;
 pub use report::pack_error::PackError;
 pub use report::snapshot_counters::SnapshotStats;
 pub use report::stats::{PeerStats, PipelineStats, QueueLevel, StreamStats};
+pub use report::status::PeerStatus;
 #[doc(hidden)]
 pub use send::deferral::{Commits, Deferral};
 pub use settings::cleartext::Cleartext;

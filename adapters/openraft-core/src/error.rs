@@ -8,7 +8,7 @@ use std::io::ErrorKind::{InvalidData, InvalidInput, Unsupported};
 #[derive(Clone, Debug)]
 pub struct Error {
     pub(crate) text: String,
-    kind: ErrorKind,
+    pub(crate) kind: ErrorKind,
     may_have_run: bool,
     is_old_peer: bool,
 }
@@ -32,6 +32,8 @@ pub enum ErrorKind {
     Config,
     /// One of the two nodes refuses the other. Compare their secrets, certificates, clusters and versions.
     ///
+    /// A `Forwarder` returns this kind only at the end of its time, because another leader may take over.
+    /// It does so if the leader refuses this node, or if wrong settings keep this node from so many others that it has no quorum.
     /// A node that was removed from the cluster also gets this kind.
     Refused,
     /// This node's `Raft` or `Host` has stopped. If it is safe to repeat the request, use another node.
@@ -39,9 +41,6 @@ pub enum ErrorKind {
     /// If the node stops during a write, the error may have the kind [`Failed`](Self::Failed) instead.
     Stopped,
     /// The time has run out, for example because no leader has a quorum. If it is safe to repeat the request, try again later.
-    ///
-    /// A `Forwarder` keeps trying while it cannot connect to the leader, because another node may take over.
-    /// So it returns this kind for a wrong address or secret too.
     Timeout,
     /// The other node cannot be reached or is busy. If it is safe to repeat the request, try again after a pause.
     ///
@@ -133,6 +132,11 @@ impl Error {
     /// Returns an error that concerns no other node.
     pub(crate) fn local(kind: ErrorKind, reason: impl Display) -> Self {
         Self { text: reason.to_string(), kind, may_have_run: false, is_old_peer: false }
+    }
+
+    pub(crate) fn followed_by(mut self, text: &str) -> Self {
+        self.text += text;
+        self
     }
 
     pub(crate) fn stopped() -> Self {

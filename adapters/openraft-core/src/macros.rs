@@ -82,7 +82,9 @@ macro_rules! define_host {
                 &self.inner.url
             }
 
-            /// Returns the transport, for its statistics and to remove peers.
+            /// Returns the transport, which has the [status](Transport::status) of each node, the metrics, and the [cuts](Transport::cut_to) for tests.
+            ///
+            /// Its methods take the [`member_of`](crate::member_of) a node.
             #[must_use]
             pub const fn transport(&self) -> &Transport<Message> {
                 &self.inner.transport
@@ -138,6 +140,13 @@ macro_rules! define_host {
             /// Closes the port and all connections, and forgets all groups. Dropping a host does not, because its handlers refer to it.
             pub async fn stop(&self) {
                 self.inner.stop().await;
+            }
+
+            /// Does what [`stop`](Self::stop) does without waiting, and loses the queued messages. Use it in the `Drop` of your node.
+            ///
+            /// The port of [`bind`](Self::bind) is free when this returns. A shared port closes when your server drops its listener.
+            pub fn abort(&self) {
+                self.inner.abort();
             }
         }
     };

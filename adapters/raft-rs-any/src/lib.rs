@@ -76,7 +76,7 @@ pub mod __private {
 }
 
 use raftwire::raftpb::Dialect;
-use raftwire::transport::{Cleartext, TransportConfig};
+use raftwire::transport::{Cleartext, MemberNames, TransportConfig};
 
 /// Returns the default settings for a cluster in which all members use raft-rs.
 ///
@@ -87,6 +87,7 @@ pub fn config(id: MemberId, cluster: ClusterId) -> TransportConfig {
     config.codec.dialect = Dialect::RaftRs;
     config.cleartext = Cleartext::Refuse;
     config.is_duplex = true;
+    config.names = MemberNames::new(|member| member.0.to_string());
     // A busy follower puts many writes into one proposal. As HTTP requests, only one of them would pass in each round trip.
     config.large_bytes = 1 << 20;
     // raft-rs builds a refused snapshot again at each heartbeat. Many groups would take quadratic time to catch up.

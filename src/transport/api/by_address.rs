@@ -46,7 +46,14 @@ pub async fn call_address(
             transport.call(peer, name, request, timeout.saturating_sub(start.elapsed())).await
         }
         Err(kind) => {
-            Err(CallError { peer: MemberId(0), kind, may_have_run: false, name: name.into() })
+            let texts = Box::new([format!("at {url}"), String::new()]);
+            Err(CallError {
+                peer: MemberId(0),
+                kind,
+                may_have_run: false,
+                name: name.into(),
+                texts,
+            })
         }
     }
 }

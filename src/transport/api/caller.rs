@@ -112,7 +112,14 @@ impl<M: TransportMessage> Transport<M> {
         let call = self.call_without_timeout(group, peer, name, request, &mut may_have_run);
         let result = time::timeout(timeout, call).await;
         let result = result.unwrap_or(Err(CallErrorKind::Timeout(timeout)));
-        result.map_err(|kind| CallError { peer, kind, may_have_run, name: name.into() })
+        result.map_err(|kind| {
+            let circumstances = match &kind {
+                CallErrorKind::Connection(error) => self.circumstances(peer, error),
+                _ => String::new(),
+            };
+            let texts = Box::new([self.config.names.of(peer), circumstances]);
+            CallError { peer, kind, may_have_run, name: name.into(), texts }
+        })
     }
 
     async fn call_without_timeout(

@@ -1,10 +1,11 @@
-//! Describes a refused message, with the facts that a [`SendError`] has no room for.
+//! Describes a failure, with the facts that its error has no room for.
 //!
-//! The error itself is in `error.rs`.
+//! The errors themselves are in `report/error.rs`.
 
 use crate::MemberId;
 use crate::error::EncodeErrorKind::{Entries, Limit};
-use crate::transport::{QueueLimits, SendError, SnapshotLimits, Transport};
+use crate::transport::peer::status::circumstances;
+use crate::transport::{ConnectionError, QueueLimits, SendError, SnapshotLimits, Transport};
 
 impl<M> Transport<M> {
     /// Returns the text of `error` with the peer, and with the size and the setting of a limit.
@@ -26,6 +27,17 @@ impl<M> Transport<M> {
             }
             _ => String::new(),
         };
-        format!("cannot send to member {peer}: {error}{advice}")
+        format!("cannot send to member {}: {error}{advice}", self.config.names.of(peer))
+    }
+
+    /// Returns the text that follows `error`: the peer's address, and both values of what differs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn circumstances(&self, peer: MemberId, error: &ConnectionError) -> String {
+        let Some(peer) = self.peers.receiver(peer) else { return String::new() };
+        let difference = peer.difference(error, &self.config);
+        // A failure has switched to the next address.
+        let url = peer.contact().urls().pop();
+        circumstances(url.as_ref(), difference.as_deref())
     }
 }

@@ -163,29 +163,6 @@ impl<M: TransportMessage> Transport<M> {
     pub fn is_banned(&self, member: MemberId) -> bool {
         self.peers.membership(member) == Membership::Removed
     }
-
-    /// Drops all messages from and to `peer`, to simulate a broken network in tests.
-    ///
-    /// The peer and this member notice nothing: [`send`](Self::send) succeeds, requests are answered, and
-    /// streams stay open. Only snapshots and [calls](Self::call) fail. Does nothing if there is no such peer or remote.
-    pub fn cut_peer(&self, peer: MemberId) {
-        self.peers.receiver(peer).inspect(|peer| peer.set_cut(true));
-    }
-
-    /// Ends the effect of [`cut_peer`](Self::cut_peer) and [`pause`](Self::pause) for one peer.
-    pub fn mend_peer(&self, peer: MemberId) {
-        self.peers.receiver(peer).inspect(|peer| peer.set_cut(false));
-    }
-
-    /// [Cuts](Self::cut_peer) all present peers and remotes.
-    pub fn pause(&self) {
-        self.peers.receivers().iter().for_each(|peer| peer.set_cut(true));
-    }
-
-    /// [Mends](Self::mend_peer) all peers and remotes.
-    pub fn resume(&self) {
-        self.peers.receivers().iter().for_each(|peer| peer.set_cut(false));
-    }
 }
 
 /// Ends the tasks and streams of members that are no longer known.

@@ -7,6 +7,7 @@ pub(crate) mod burst;
 pub(crate) mod by_address;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub(crate) mod caller;
+mod cuts;
 pub(crate) mod driver;
 pub(crate) mod explain;
 mod membership;
@@ -22,7 +23,7 @@ use crate::raftpb::RaftMessage;
 use crate::transport::StreamKind;
 use crate::transport::api::tasks::{Phase, Tasks};
 use crate::transport::calls::Handlers;
-use crate::transport::connections::accept::{Listener, accept_connections};
+use crate::transport::connections::accept::{Listener, Port, accept_connections};
 use crate::transport::connections::context::{Starter, TaskContext};
 use crate::transport::connections::snapshot::{Pacer, SnapshotRequest};
 use crate::transport::peer::peers::Peers;
@@ -30,8 +31,8 @@ use crate::transport::report::stats::PeerStats;
 use crate::transport::send::{Close, PipelineLane, Sending};
 use crate::transport::settings::config::SNAPSHOT_RATE_MIN;
 use crate::transport::{
-    BoxSocket, Burst, MessageHandler, SendError, SentSnapshot, SnapshotBody, TransportConfig,
-    TransportError, TransportMessage,
+    BoxSocket, Burst, MessageHandler, PeerStatus, SendError, SentSnapshot, SnapshotBody,
+    TransportConfig, TransportError, TransportMessage,
 };
 use crate::{GroupId, MemberId};
 use std::fmt;
@@ -41,7 +42,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
 /// Exchanges raft messages between one member and all its peers.
@@ -273,8 +274,9 @@ impl<M: TransportMessage> Transport<M> {
             let tasks = tasks.upgrade().ok_or(TransportError::Stopped)?;
             tasks.serve(socket, from, from.is_none(), needs_tls)
         };
-        let mut state = self.tasks.state();
-        let task = state.spawn(|context| accept_connections(context, listener, serve))?;
+        let (mut state, port) = (self.tasks.state(), Port::new(listener));
+        let task = state.spawn(|context| accept_connections(context, port.clone(), serve))?;
+        state.ports.push(port);
         self.peers.detection.set_own_port();
         state.services.push(task);
         Ok(())
@@ -393,8 +395,30 @@ impl<M: TransportMessage> Transport<M> {
     /// `driver.handle().block_on(transport.stop())`.
     pub async fn stop(&self) {
         let _stopping = self.tasks.stopping.lock().await;
+        let (mut tasks, answering) = self.close(Close::WhenWritten);
+        // On a duplex connection, the reading task also writes the answers. It ends after it has written them.
+        for (peer, reader) in answering {
+            if !self.peers.find(peer).is_some_and(|peer| peer.answers.is_open()) {
+                reader.abort();
+            }
+        }
+        let ending = async { while tasks.join_next().await.is_some() {} };
+        let _ = timeout(self.config.timeouts.stop, ending).await;
+        tasks.shutdown().await;
+    }
+
+    /// Stops the transport without waiting, as a crash would. Use it in a `Drop`.
+    ///
+    /// The ports of [`serve`](Self::serve) and [`listen`](Self::listen) are free when this returns. Queued messages are lost.
+    /// The connections close when the runtime runs next, and the handler may still get events until then.
+    pub fn abort(&self) {
+        drop(self.close(Close::AtOnce));
+    }
+
+    /// Closes the ports and the queues. Returns the tasks, and the readers that may still have to write answers.
+    fn close(&self, close: Close) -> (JoinSet<()>, Vec<(MemberId, AbortHandle)>) {
         let mut answering = Vec::new();
-        let (mut tasks, phase) = {
+        let (tasks, phase) = {
             let mut state = self.tasks.state();
             for (peer, [msgapp, others @ ..]) in std::mem::take(&mut state.readers) {
                 others.iter().for_each(AbortHandle::abort);
@@ -404,6 +428,7 @@ impl<M: TransportMessage> Transport<M> {
                 }
             }
             std::mem::take(&mut state.services).iter().for_each(AbortHandle::abort);
+            std::mem::take(&mut state.ports).iter().for_each(Port::close);
             let phase = std::mem::replace(&mut state.phase, Phase::Stopped);
             (std::mem::take(&mut state.tasks), phase)
         };
@@ -415,17 +440,17 @@ impl<M: TransportMessage> Transport<M> {
         drop(phase);
         self.handlers.close();
         for peer in self.peers.receivers() {
-            peer.close(Close::WhenWritten);
+            peer.close(close);
         }
-        // On a duplex connection, the reading task also writes the answers. It ends after it has written them.
-        for (peer, reader) in answering {
-            if !self.peers.find(peer).is_some_and(|peer| peer.answers.is_open()) {
-                reader.abort();
-            }
-        }
-        let ending = async { while tasks.join_next().await.is_some() {} };
-        let _ = timeout(self.config.timeouts.stop, ending).await;
-        tasks.shutdown().await;
+        (tasks, answering)
+    }
+
+    /// Returns whether a peer is reachable, and how much waits for it. It suits a readiness probe and back-pressure.
+    ///
+    /// This takes a few short locks, and does not use the network. For a member that is no peer, all fields are empty.
+    #[must_use]
+    pub fn status(&self, peer: MemberId) -> PeerStatus {
+        self.peers.find(peer).map(|peer| peer.status()).unwrap_or_default()
     }
 
     /// Returns the state of a peer's streams and queues, and its counters.
@@ -438,7 +463,7 @@ impl<M: TransportMessage> Transport<M> {
     #[cfg(feature = "prometheus")]
     #[must_use]
     pub fn metrics(&self) -> crate::transport::Metrics {
-        crate::transport::Metrics::new(self.config.id, self.peers.clone(), self.config.pool.clone())
+        crate::transport::Metrics::new(&self.config, self.peers.clone())
     }
 
     /// Returns statistics of the followers, while this member is the leader.

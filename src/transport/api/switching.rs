@@ -43,7 +43,8 @@ impl<M> Transport<M> {
     #[must_use]
     pub fn is_presumed_old(&self, peer: MemberId) -> Option<bool> {
         let peer = self.peers.receiver(peer).filter(|_| self.peers.detection.is_on())?;
-        peer.contact().is_presumed_old()
+        // raftwire then gets the messages, and drops them.
+        if peer.is_cut() { Some(false) } else { peer.contact().is_presumed_old() }
     }
 
     /// Waits until [`is_presumed_old`](Self::is_presumed_old) differs from `known`, and returns the new value.

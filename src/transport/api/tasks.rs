@@ -3,7 +3,7 @@
 //! This file starts and ends them. Their work is in `connections`.
 
 use crate::MemberId;
-use crate::transport::connections::accept::serve_connection;
+use crate::transport::connections::accept::{Port, serve_connection};
 use crate::transport::connections::context::TaskContext;
 use crate::transport::connections::pipeline::PipelineWriter;
 use crate::transport::connections::probe::Prober;
@@ -33,6 +33,7 @@ pub(crate) struct TaskState<M> {
     pub(crate) tasks: JoinSet<()>,
     /// The tasks that accept connections, and the one that forgets members.
     pub(crate) services: Vec<AbortHandle>,
+    pub(crate) ports: Vec<Port>,
     /// The tasks that dial the peers, to receive their streams and to probe them. The reader of `msgapp` is first.
     pub(crate) readers: BTreeMap<MemberId, [AbortHandle; 3]>,
 }
@@ -49,9 +50,16 @@ impl<M> Default for Tasks<M> {
             phase: Phase::New,
             tasks: JoinSet::new(),
             services: Vec::new(),
+            ports: Vec::new(),
             readers: BTreeMap::new(),
         };
         Self { state: Mutex::new(state), stopping: tokio::sync::Mutex::default() }
+    }
+}
+
+impl<M> Drop for TaskState<M> {
+    fn drop(&mut self) {
+        self.ports.iter().for_each(Port::close);
     }
 }
 

@@ -10,9 +10,10 @@ use crate::transport::calls::{Handlers, Room};
 use crate::transport::peer::Peer;
 use crate::transport::peer::contact::{Reporter, Role};
 use crate::transport::peer::peers::Peers;
+use crate::transport::peer::status::circumstances;
 use crate::transport::protocol::identity::Identity;
 use crate::transport::report::drops::DropReason;
-use crate::transport::report::event::Loudness;
+use crate::transport::report::event::{Facts, Loudness};
 use crate::transport::report::stats::StreamCounters;
 use crate::transport::send::SendQueue;
 use crate::transport::{
@@ -114,13 +115,13 @@ impl<M: 'static> TaskContext<M> {
             pacer,
             snapshots_begun: AtomicU64::new(0),
             starter,
+            #[cfg(feature = "tracing")]
+            log: crate::transport::report::log::EventLog::new(config.names.clone()),
             config,
             peers,
             handler,
             #[cfg(feature = "tls-no-provider")]
             strangers_share: super::accept::CpuShare::new(),
-            #[cfg(feature = "tracing")]
-            log: crate::transport::report::log::EventLog::new(),
         }
     }
 
@@ -145,7 +146,13 @@ impl<M: 'static> TaskContext<M> {
 
     /// Logs an event and reports it to the handler. A panic there does not end the calling task.
     pub(crate) fn emit(&self, event: &Event<'_>) {
-        self.log(event, Loudness::Warning);
+        self.emit_with(event, Facts::default());
+    }
+
+    /// Emits an event, and logs the facts that it has no room for.
+    #[inline]
+    pub(crate) fn emit_with(&self, event: &Event<'_>, facts: Facts<'_>) {
+        self.log(event, Loudness::Warning, facts);
         self.tell(event);
     }
 
@@ -162,10 +169,18 @@ impl<M: 'static> TaskContext<M> {
         error: &ConnectionError,
         event: &Event<'_>,
     ) {
-        let report = peer.contact().report(reporter, url, error, Instant::now());
+        let difference = peer.difference(error, &self.config);
+        let mut contact = peer.contact();
+        let report = contact.report(reporter, url, error, Instant::now());
+        if let Reporter::Stream(_) = reporter {
+            let text = format!("{error}{}", circumstances(url, difference.as_deref()));
+            contact.last_failure = Some((error.fault(), text));
+        }
+        drop(contact);
         // A failure is expected while the peer starts. If it lasts longer, it still gets a warning.
         if report.is_new || report.loudness == Loudness::Warning {
-            self.log(event, report.loudness);
+            let (address, difference) = (url.map(|it| it as _), difference.as_deref());
+            self.log(event, report.loudness, Facts { address, difference, sender: None });
         }
         if report.is_new {
             self.tell(event);
@@ -174,10 +189,10 @@ impl<M: 'static> TaskContext<M> {
 
     #[inline]
     #[cfg_attr(not(feature = "tracing"), expect(unused_variables, reason = "there is no log"))]
-    fn log(&self, event: &Event<'_>, loudness: Loudness) {
+    fn log(&self, event: &Event<'_>, loudness: Loudness, facts: Facts<'_>) {
         #[cfg(feature = "tracing")]
         if !event.is_traffic() {
-            self.log.log(event, loudness);
+            self.log.log(event, loudness, facts);
         }
     }
 

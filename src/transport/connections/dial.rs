@@ -48,12 +48,19 @@ impl HttpClient {
         // A greeting speaks only for its own connection, so a proxy must open a tunnel.
         let connect = || Self::connect(Purpose::Upgrade, context, peer, url);
         let detection = &context.peers.detection;
-        let record = |finding| {
+        let record = |finding, old_server_answers| {
             if detection.is_on() {
-                peer.contact().judge(finding, Instant::now());
+                let mut contact = peer.contact();
+                contact.judge(finding, Instant::now());
+                contact.old_server_answers = old_server_answers;
             }
         };
-        let not_connected = |it: &_| record(Finding::of_connecting(it, detection.has_own_port()));
+        let not_connected = |error: &_| {
+            // Only a server that answers is found without a port of our own. An old node always refuses that port.
+            let finding = Finding::of_connecting(error, detection.has_own_port());
+            let has_answered = Finding::of_connecting(error, false) == Finding::Other;
+            record(finding, (has_answered || finding != Finding::Other).then_some(has_answered));
+        };
         let mut connecting = pin!(connect());
         let connected = match timeout(VERDICT_WAIT_MAX, &mut connecting).await {
             Ok(connected) => connected,
@@ -66,7 +73,9 @@ impl HttpClient {
         };
         let mut client = connected.inspect_err(not_connected)?;
         let is_reusable = client.introduce(context, peer.id, url).await;
-        record(Finding::of_greeting(is_reusable.as_ref().err(), url.is_tls()));
+        let has_answered = matches!(is_reusable, Err(ConnectionError::NotRaftwire));
+        let finding = Finding::of_greeting(is_reusable.as_ref().err(), url.is_tls());
+        record(finding, has_answered.then_some(true));
         if let Err(ConnectionError::MemberMismatch | ConnectionError::ClusterMismatch) = is_reusable
         {
             client.shun_address(true);
@@ -129,7 +138,7 @@ impl HttpClient {
             let address = named.or_else(|| (*socket).carrier()?.peer_addr().ok());
             peer.contact().resolved(url, &[], address.map(|it| it.ip()));
         }
-        Ok(Self { via, way, place, ..Self::new(socket) })
+        Ok(Self { via, way, place, signature: Some(peer.signature.clone()), ..Self::new(socket) })
     }
 }
 
@@ -152,6 +161,7 @@ impl<M: 'static> TaskContext<M> {
         }
         let fact = match url.is_tls() {
             true => {
+                let peer = config.names.of(peer);
                 format!("TransportConfig::dial returned no TlsStream for member {peer} at {url}")
             }
             false => config.plain_url(peer, url),

@@ -7,13 +7,15 @@ use super::names::Name;
 use super::proxy::Way;
 use super::socket::write_all;
 use crate::http::{Body, HeadLimits, ResponseHead, Step};
-use crate::transport::protocol::identity::CLUSTER_ID;
+use crate::transport::protocol::identity::{CLUSTER_ID, GREETING};
+use crate::transport::protocol::signature::Signature;
 use crate::transport::protocol::snapshot_part::SNAPSHOT;
 use crate::transport::{BoxSocket, ConnectionError, Via};
 use bytes::{Buf, BytesMut};
 use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
@@ -40,6 +42,8 @@ pub(crate) struct HttpClient {
     pub(crate) place: Option<(Name, SocketAddr)>,
     /// The header line that each request needs after the proof of a secret.
     pub(crate) session: Option<String>,
+    /// Takes the signature of each greeting and each response with status 412.
+    pub(crate) signature: Option<Arc<Mutex<Signature>>>,
 }
 
 impl HttpClient {
@@ -51,6 +55,7 @@ impl HttpClient {
             way: None,
             place: None,
             session: None,
+            signature: None,
         }
     }
 
@@ -120,6 +125,12 @@ impl HttpClient {
             return if is_whole { Err(ConnectionError::NeedsTls) } else { Ok(None) };
         }
         let parsed = ResponseHead::parse(&self.received, limits)?;
+        if let (Some((head, _)), Some(signature)) = (&parsed, &self.signature)
+            && (head.status == 412 || head.headers.get(GREETING).is_some())
+        {
+            *signature.lock().unwrap_or_else(PoisonError::into_inner) =
+                Signature::of(&head.headers);
+        }
         // The name may have an address of another member or cluster.
         if parsed.as_ref().is_some_and(|(head, _)| head.status == 412) {
             self.shun_address(true);

@@ -9,6 +9,7 @@ pub(crate) mod detection;
 pub(crate) mod peers;
 mod repeats;
 pub(crate) mod snapshot_places;
+pub(crate) mod status;
 pub(crate) mod watch;
 
 use crate::raftpb::RaftMessage;
@@ -19,6 +20,7 @@ use crate::transport::peer::contact::Contact;
 use crate::transport::peer::detection::Detection;
 use crate::transport::peer::repeats::Repeats;
 use crate::transport::peer::snapshot_places::SnapshotPlaces;
+use crate::transport::protocol::signature::Signature;
 use crate::transport::report::drops::Drops;
 use crate::transport::report::measurements::Measurements;
 use crate::transport::report::message_class::payload_bytes;
@@ -77,8 +79,20 @@ pub(crate) struct Peer {
     pub(crate) snapshots_received: Arc<SnapshotCounters>,
     /// Whether the writers of the pipeline were started.
     pub(crate) has_writers: AtomicBool,
-    /// All messages from and to the peer are dropped, to simulate a broken network.
+    /// What has last answered at the peer's address, for the text of a refusal.
+    pub(crate) signature: Arc<Mutex<Signature>>,
+    /// Whether the messages to the peer are dropped, to simulate a broken network. Calls fail in both directions.
     is_cut: AtomicBool,
+    /// Whether the messages from the peer are dropped too.
+    is_ignored: AtomicBool,
+}
+
+/// Which messages a test drops.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cut {
+    None,
+    Outgoing,
+    Both,
 }
 
 /// A way to a peer.
@@ -159,7 +173,9 @@ impl Peer {
             snapshots_sent: Arc::default(),
             snapshots_received: Arc::default(),
             has_writers: AtomicBool::new(false),
+            signature: Arc::default(),
             is_cut: AtomicBool::new(false),
+            is_ignored: AtomicBool::new(false),
         }
     }
 
@@ -299,8 +315,15 @@ impl Peer {
         self.is_cut.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn set_cut(&self, is_cut: bool) {
-        self.is_cut.store(is_cut, Ordering::Relaxed);
+    pub(crate) fn is_ignored(&self) -> bool {
+        self.is_ignored.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_cut(&self, cut: Cut) {
+        self.is_cut.store(cut != Cut::None, Ordering::Relaxed);
+        if cut != Cut::Outgoing {
+            self.is_ignored.store(cut == Cut::Both, Ordering::Relaxed);
+        }
         for route in self.routes.iter().chain([&self.answers_route]) {
             // `send` checks only this flag. `send_otherwise` then checks `is_cut`, and clears the flag once the peer is
             // mended.
@@ -308,6 +331,7 @@ impl Peer {
             route.is_changed.store(true, Ordering::Relaxed);
         }
         self.changes.announce();
+        self.detection.changed.notify_waiters();
     }
 
     pub(crate) fn queue(&self, kind: StreamKind) -> &SendQueue {

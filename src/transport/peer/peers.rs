@@ -2,16 +2,16 @@
 //!
 //! `contact` has the states of a member. The embedder decides the membership, and `api` starts the tasks.
 
-use super::Peer;
 use super::contact::{Membership, Naming, Standing, Usage};
 use super::detection::Detection;
+use super::{Cut, Peer};
 use crate::MemberId;
 use crate::raftpb::RaftMessage;
 use crate::transport::report::snapshot_counters::SnapshotCounters;
 use crate::transport::report::stats::StreamCounters;
 use crate::transport::send::{Close, Sending};
 use crate::transport::{MessageClass, PeerUrl, SendError, StreamKind, TransportConfig};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::time::Instant;
@@ -33,6 +33,8 @@ struct Members {
     known: Vec<Known>,
     /// The members that were removed, with their last addresses.
     banned: HashMap<MemberId, Vec<PeerUrl>>,
+    /// The members to which a test has cut the link. The cut also holds if they become known later.
+    cut: HashSet<MemberId>,
 }
 
 #[derive(Debug)]
@@ -197,6 +199,25 @@ impl Peers {
         removed
     }
 
+    /// Cuts or mends the link to a member.
+    pub(crate) fn set_cut(&self, id: MemberId, cut: Cut) {
+        let mut members = self.write();
+        match cut {
+            Cut::None => _ = members.cut.remove(&id),
+            Cut::Outgoing => _ = members.cut.insert(id),
+            Cut::Both => {}
+        }
+        let peer = members.find(id).map(|it| it.peer.clone());
+        drop(members);
+        peer.inspect(|peer| peer.set_cut(cut));
+    }
+
+    /// Mends the links to all members.
+    pub(crate) fn mend_all(&self) {
+        self.write().cut.clear();
+        self.receivers().iter().for_each(|peer| peer.set_cut(Cut::None));
+    }
+
     pub(crate) fn lift_ban(&self, id: MemberId) {
         self.write().banned.remove(&id);
     }
@@ -251,6 +272,9 @@ impl Members {
     }
 
     fn insert(&mut self, peer: Peer) -> Arc<Peer> {
+        if self.cut.contains(&peer.id) {
+            peer.set_cut(Cut::Outgoing);
+        }
         let (peer, standing, usage) = (Arc::new(peer), Standing::Learned, Usage::default());
         self.known.push(Known { peer: peer.clone(), standing, usage });
         peer

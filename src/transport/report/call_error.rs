@@ -22,6 +22,8 @@ pub struct CallError {
     /// If this is false, the request has not reached the handler and never will. So it is safe to repeat the call.
     pub may_have_run: bool,
     pub(crate) name: Box<str>,
+    /// The application's id of the peer, and the text that follows that of `kind`.
+    pub(crate) texts: Box<[String; 2]>,
 }
 
 /// What went wrong in a call.
@@ -73,7 +75,8 @@ impl From<ConnectionError> for CallErrorKind {
 
 impl fmt::Display for CallError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "call {:?} to member {} failed: {}", self.name, self.peer, self.kind)
+        let [peer, circumstances] = &*self.texts;
+        write!(f, "call {:?} to member {peer} failed: {}{circumstances}", self.name, self.kind)
     }
 }
 

@@ -4,7 +4,7 @@
 //!
 //! The errors of the codecs are in `crate::error`, and those of calls in `call_error.rs`.
 
-use crate::error::{DecodeError, EncodeError};
+use crate::error::{DecodeError, DecodeErrorKind, EncodeError, Fault};
 use crate::http::{BodyError, BodyErrorKind, HeadError};
 use crate::transport::StreamKind;
 use std::fmt;
@@ -13,19 +13,11 @@ use std::time::Duration;
 
 /// Why a stream could not be opened, or why it ended.
 ///
-/// The transport reconnects by itself, so the caller need not act on an error. The operator may have to:
+/// The transport reconnects by itself, so the caller need not act on an error. The operator may have to.
+/// [`fault`](Self::fault) tells where the cause is, and whether another attempt can help.
 ///
-/// | variants | cause | what to do |
-/// |---|---|---|
-/// | `Dial`, `DialTimeout`, `HeadTruncated`, `Io`, `ReadTimeout`, `SlowBody`, `WriteTimeout`, `Closed` | the network, or a peer that is down | Wait. If it lasts, check both. |
-/// | `Dial` and `Io` with the kind [`io::ErrorKind::InvalidData`] | TLS has refused the certificate or the settings of either member | Compare the TLS settings of both. The error's text names the cause. A downcast to `rustls::Error` may fail. |
-/// | `UnknownMember`, `Unsupported`, `Status` | a peer that is starting or refuses | Wait. If it lasts, read the peer's log. |
-/// | `NoUrl`, `NeedsTls`, `IncompatibleVersion`, `ClusterMismatch`, `MemberMismatch`, `DialectMismatch`, `SecretMismatch`, `NoSecret`, `ChunkedLimit` | the settings of either member | Correct them. |
-/// | `NotRaftwire`, `Head`, `Version`, `ProbeResponse`, `Body`, `UnexpectedBytes`, `InvalidCall`, `InvalidCompression` | invalid bytes from the peer or a proxy | Check what listens at the address. |
-/// | `Decode` | [`DecodeError::fault`] tells | See [the errors of decoders](crate::error). |
-/// | `Removed` | the cluster | Stop this member. |
-/// | `Panicked`, `Snapshot`, `Aborted` | this process | Correct the handler, the body or the message. |
-/// | `Replaced`, `Stopped`, `Canceled`, `Moved`, `Cut` | no failure | Nothing. |
+/// `Dial` and `Io` with the kind [`io::ErrorKind::InvalidData`] mean that TLS has refused a certificate or a setting.
+/// The text names the cause. A downcast to `rustls::Error` may fail.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum ConnectionError {
@@ -96,7 +88,7 @@ pub enum ConnectionError {
     Canceled,
     /// The address of the connection is [no longer](crate::transport::Transport::update_peer) one of the peer.
     Moved,
-    /// The embedder has [cut](crate::transport::Transport::cut_peer) the peer.
+    /// The embedder has [cut](crate::transport::Transport::cut_to) the link to the peer.
     Cut,
     /// The peer sent an invalid frame on a connection for [calls](crate::transport::Transport::call).
     InvalidCall(&'static str),
@@ -166,7 +158,7 @@ impl fmt::Display for ConnectionError {
             Self::Stopped => f.write_str("stopped"),
             Self::Canceled => f.write_str("the snapshot was canceled"),
             Self::Moved => f.write_str("the peer has moved to another address"),
-            Self::Cut => f.write_str("the peer is cut off by cut_peer"),
+            Self::Cut => f.write_str("the peer is cut off by cut_peer or cut_to"),
             Self::InvalidCall(why) => write!(f, "invalid frame of a call: {why}"),
             Self::InvalidCompression(why) => write!(f, "invalid compressed stream: {why}"),
             Self::ChunkedLimit(bytes) => write!(
@@ -188,6 +180,59 @@ impl fmt::Display for ConnectionError {
 }
 
 impl ConnectionError {
+    /// Returns where the cause is. [`Fault::is_transient`] tells whether another attempt can help.
+    ///
+    /// Returns `None` if nothing has failed, for example because a newer connection has replaced this one.
+    #[must_use]
+    pub fn fault(&self) -> Option<Fault> {
+        use io::ErrorKind::{InvalidData, InvalidInput, Unsupported};
+        Some(match self {
+            Self::Dial(it) if matches!(it.kind(), InvalidInput | Unsupported) => Fault::Settings,
+            Self::Dial(it) | Self::Io(it) if it.kind() == InvalidData => Fault::Settings,
+            Self::NoUrl
+            | Self::NeedsTls
+            | Self::Removed
+            | Self::IncompatibleVersion
+            | Self::ClusterMismatch
+            | Self::MemberMismatch
+            | Self::DialectMismatch
+            | Self::ChunkedLimit(_)
+            | Self::SecretMismatch
+            | Self::NoSecret
+            | Self::NotRaftwire
+            | Self::Status(401, _)
+            | Self::Decode(DecodeError { kind: DecodeErrorKind::Limit { .. }, .. }) => {
+                Fault::Settings
+            }
+            Self::Dial(_)
+            | Self::DialTimeout(_)
+            | Self::HeadTruncated
+            | Self::Io(_)
+            | Self::ReadTimeout(_)
+            | Self::SlowBody(_)
+            | Self::WriteTimeout(_)
+            | Self::Closed
+            | Self::Body(BodyError { kind: BodyErrorKind::Truncated, .. })
+            | Self::Decode(DecodeError { kind: DecodeErrorKind::Truncated, .. }) => Fault::Network,
+            Self::Head(_)
+            | Self::Version
+            | Self::Unsupported(_)
+            | Self::UnknownMember
+            | Self::Status(..)
+            | Self::ProbeResponse
+            | Self::Body(_)
+            | Self::UnexpectedBytes
+            | Self::InvalidCall(_)
+            | Self::InvalidCompression(_) => Fault::Peer,
+            Self::Decode(error) => error.fault(),
+            Self::Panicked | Self::Aborted => Fault::Caller,
+            Self::Snapshot(_) => Fault::Local,
+            Self::Replaced | Self::Stopped | Self::Canceled | Self::Moved | Self::Cut => {
+                return None;
+            }
+        })
+    }
+
     /// Creates the error for a response with this body.
     ///
     /// Control characters are left out, so that the peer cannot forge lines in a log.

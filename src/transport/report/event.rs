@@ -75,6 +75,18 @@ pub(crate) enum Loudness {
     Echo,
 }
 
+/// What the log adds to the event of a failure.
+#[derive(Clone, Copy, Default)]
+#[cfg_attr(not(feature = "tracing"), expect(dead_code, reason = "there is no log"))]
+pub(crate) struct Facts<'a> {
+    /// The address that was dialed.
+    pub(crate) address: Option<&'a dyn fmt::Display>,
+    /// The member that a refused request claims to come from.
+    pub(crate) sender: Option<MemberId>,
+    /// Both values of what differs between the members.
+    pub(crate) difference: Option<&'a str>,
+}
+
 /// An event of a stream, or of messages that were sent.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]

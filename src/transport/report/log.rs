@@ -4,7 +4,8 @@
 //!
 //! The embedder installs the subscriber. The texts of the events are in `event.rs`.
 
-use super::event::Loudness;
+use super::event::{Facts, Loudness};
+use super::names::MemberNames;
 use crate::MemberId;
 use crate::transport::{ConnectionError, Direction, Event};
 use std::collections::VecDeque;
@@ -12,6 +13,7 @@ use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
+use tracing::field::display;
 use tracing::{Span, debug, error, info, warn};
 
 /// How many lines each [`LogLimit`] allows in a period.
@@ -25,6 +27,7 @@ const RECENT_MAX: usize = 16;
 pub(crate) struct EventLog {
     /// The span in which the transport was started.
     span: Span,
+    names: MemberNames,
     /// Anyone who reaches the port can cause refusals at any rate. They must not hide the other events.
     refusals: LogLimit,
     /// Requests with the id of a connected member. Other refusals must not hide them.
@@ -38,9 +41,10 @@ pub(crate) struct EventLog {
 type Refusal = (Option<IpAddr>, String);
 
 impl EventLog {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(names: MemberNames) -> Self {
         Self {
             span: Span::current(),
+            names,
             refusals: LogLimit::default(),
             stolen_ids: LogLimit::default(),
             recent: Mutex::default(),
@@ -49,7 +53,7 @@ impl EventLog {
     }
 
     /// Logs an event. Only a failure can be less loud than a warning.
-    pub(crate) fn log(&self, event: &Event<'_>, loudness: Loudness) {
+    pub(crate) fn log(&self, event: &Event<'_>, loudness: Loudness, facts: Facts<'_>) {
         let is_usual = loudness == Loudness::Usual;
         let _span = self.span.enter();
         let is_allowed = match event {
@@ -61,16 +65,19 @@ impl EventLog {
             Event::Lost { .. } | Event::Dropped { .. } | Event::Gone { .. } => true,
             _ => self.others.allow(),
         };
+        let (name, address) = (|peer| self.names.of(peer), facts.address.map(display));
         match failure(event) {
             _ if !is_allowed => {}
             Some((peer, ConnectionError::NotRaftwire)) if is_usual => {
-                info!(%peer, "a peer does not run raftwire, so it needs the old network");
+                info!(peer = %name(peer), address, "a peer does not run raftwire, so it needs the old network");
             }
-            Some((peer, error)) if is_usual => info!(%peer, %error, "waiting for a peer to start"),
+            Some((peer, error)) if is_usual => {
+                info!(peer = %name(peer), address, %error, "waiting for a peer to start")
+            }
             Some((peer, error)) if loudness == Loudness::Echo => {
-                info!(%peer, %error, "another connection to a peer failed too");
+                info!(peer = %name(peer), address, %error, "another connection to a peer failed too");
             }
-            _ => write(event),
+            _ => write(event, &self.names, facts),
         }
     }
 
@@ -103,54 +110,67 @@ const fn failure<'a>(event: &Event<'a>) -> Option<(MemberId, &'a ConnectionError
     }
 }
 
-fn write(event: &Event<'_>) {
+fn write(event: &Event<'_>, names: &MemberNames, Facts { address, sender, difference }: Facts<'_>) {
+    let name = |peer: &MemberId| display(names.of(*peer));
+    let (address, sender) = (address.map(display), sender.as_ref().map(name));
     match event {
         Event::Read { .. } | Event::Delivered { .. } | Event::Written { .. } => {}
         Event::Opened { peer, kind, direction, connection } => {
-            info!(%peer, stream = %kind, %direction, connection, "opened a stream");
+            info!(peer = name(peer), stream = %kind, %direction, connection, "opened a stream");
         }
         Event::Ended { peer, kind, direction, connection, error } => {
-            info!(%peer, stream = %kind, %direction, connection, %error, "a stream ended");
+            info!(peer = name(peer), stream = %kind, %direction, connection, %error, "a stream ended");
         }
         Event::Failed { peer, kind, error: ConnectionError::Removed } => {
-            error!(%peer, stream = %kind, "this member was removed from the cluster");
+            error!(peer = name(peer), stream = %kind, "this member was removed from the cluster");
         }
         Event::Failed { peer, kind, error } => {
             let direction = Direction::Incoming;
-            warn!(%peer, stream = %kind, %direction, %error, "cannot open a stream");
+            warn!(peer = name(peer), stream = %kind, %direction, address, %error, difference, "cannot open a stream");
         }
-        Event::Gone { peer } => debug!(%peer, "a peer seems to be gone"),
+        Event::Gone { peer } => debug!(peer = name(peer), "a peer seems to be gone"),
         Event::NotPosted { peer, error } => {
-            warn!(%peer, %error, "cannot send messages as requests")
+            warn!(peer = name(peer), address, %error, difference, "cannot send messages as requests")
         }
-        Event::Lost { peer, class, messages } => debug!(%peer, %class, messages, "lost messages"),
+        Event::Lost { peer, class, messages } => {
+            debug!(peer = name(peer), %class, messages, "lost messages")
+        }
         Event::Dropped { peer, class, messages } => {
-            debug!(%peer, %class, messages, "dropped received messages");
+            debug!(peer = name(peer), %class, messages, "dropped received messages");
         }
-        Event::SnapshotWritten { peer, .. } => info!(%peer, "sent a snapshot"),
-        Event::SnapshotLost { peer, .. } => warn!(%peer, "lost a snapshot"),
-        Event::Unhealthy { peer, error } => warn!(%peer, %error, "a probe failed"),
-        Event::Healthy { peer } => info!(%peer, "a probe succeeded again"),
+        Event::SnapshotWritten { peer, .. } => info!(peer = name(peer), "sent a snapshot"),
+        Event::SnapshotLost { peer, .. } => warn!(peer = name(peer), "lost a snapshot"),
+        Event::Unhealthy { peer, error } => {
+            warn!(peer = name(peer), address, %error, difference, "a probe failed")
+        }
+        Event::Healthy { peer } => info!(peer = name(peer), "a probe succeeded again"),
         Event::ClocksDiffer { peer, ahead_us } => {
-            warn!(%peer, ahead_us, "the clocks differ by more than a second");
+            warn!(peer = name(peer), ahead_us, "the clocks differ by more than a second");
         }
         // Somebody may be using the ids of a member.
         Event::Refused { from, status: Some(409), reason } => {
-            let from = from.map(tracing::field::display);
-            warn!(from, reason = reason.trim_end(), "refused a stream");
+            let from = from.map(display);
+            warn!(peer = sender, from, reason = reason.trim_end(), "refused a stream");
         }
         Event::Refused { from, status: Some(401), reason } => {
-            let from = from.map(tracing::field::display);
-            warn!(from, reason = reason.trim_end(), "refused a request");
+            let from = from.map(display);
+            warn!(peer = sender, from, reason = reason.trim_end(), "refused a request");
         }
         // The message is that of etcd, because operators search their logs for it.
         Event::Refused { from, status: None, reason } => {
-            let from = from.map(tracing::field::display);
+            let from = from.map(display);
             warn!("remote-addr" = from, error = reason, "rejected connection on peer endpoint");
         }
         Event::Refused { from, status, reason } => {
-            let from = from.map(tracing::field::display);
-            info!(from, status, reason = reason.trim_end(), "refused a request");
+            let from = from.map(display);
+            info!(
+                peer = sender,
+                from,
+                status,
+                reason = reason.trim_end(),
+                difference,
+                "refused a request"
+            );
         }
         Event::NotAccepted { error } => warn!(%error, "cannot accept connections"),
         Event::Cleartext { reason, .. } => warn!(reason, "traffic is not encrypted"),
@@ -220,9 +240,9 @@ mod tests {
             .with_target(false)
             .finish();
         tracing::subscriber::with_default(subscriber, || {
-            let log = EventLog::new();
+            let log = EventLog::new(MemberNames::default());
             let (peer, kind) = (MemberId(0xab), StreamKind::Message);
-            let log = |event: &Event<'_>| log.log(event, Loudness::Warning);
+            let log = |event: &Event<'_>| log.log(event, Loudness::Warning, Facts::default());
             log(&Event::Read { peer, kind });
             log(&Event::Failed { peer, kind, error: &ConnectionError::UnknownMember });
             log(&Event::Failed { peer, kind, error: &ConnectionError::Removed });

@@ -11,6 +11,8 @@ pub(crate) mod json_stats;
 pub(crate) mod log;
 pub(crate) mod measurements;
 pub(crate) mod message_class;
+pub(crate) mod names;
 pub(crate) mod pack_error;
 pub(crate) mod snapshot_counters;
 pub(crate) mod stats;
+pub(crate) mod status;

@@ -43,7 +43,8 @@ impl TransportConfig {
                 Err(refusal(&self.plain_url(id, url), "Use https"))
             }
             true if !can_dial_tls => Err(TransportError::Cleartext(format!(
-                "member {id} has the URL {url}, which needs {TLS_SETTING}"
+                "member {} has the URL {url}, which needs {TLS_SETTING}",
+                self.names.of(id)
             ))),
             _ => Ok(()),
         })
@@ -55,6 +56,7 @@ impl TransportConfig {
 
     pub(crate) fn plain_url(&self, id: MemberId, url: &PeerUrl) -> String {
         let sign = if self.has_tls() { "a certificate" } else { "a URL with TLS" };
+        let id = self.names.of(id);
         format!("member {id} has the URL {url} without TLS, although this member has {sign}")
     }
 

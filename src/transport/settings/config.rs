@@ -129,6 +129,9 @@ pub struct TransportConfig {
     pub http_handler: Option<Arc<dyn HttpHandler>>,
     /// How a reader waits for data. [`Polling::Never`] by default.
     pub polling: Polling,
+    /// The application's ids of the members. The adapters set it.
+    #[doc(hidden)]
+    pub names: crate::transport::MemberNames,
 }
 
 impl TransportConfig {
@@ -165,6 +168,7 @@ impl TransportConfig {
             head: HeadLimits::default(),
             connections_max: 256,
             http_handler: None,
+            names: crate::transport::MemberNames::default(),
             polling: Polling::Never,
         }
     }

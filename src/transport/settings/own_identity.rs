@@ -1,21 +1,18 @@
-//! Derives from the settings how this member identifies itself.
+//! Derives from the settings how this member identifies itself, and how another member differs from it.
 
-use crate::transport::TransportConfig;
 use crate::transport::protocol::identity::Identity;
 #[cfg(feature = "secret")]
 use crate::transport::protocol::secret::Keyring;
+use crate::transport::protocol::signature::Signature;
+use crate::transport::{ConnectionError, TransportConfig};
+use crate::{ClusterId, MemberId};
 use std::hash::{BuildHasher, RandomState};
 
 impl Identity {
     pub(crate) fn of(config: &TransportConfig) -> Self {
         let mut urls: Vec<_> = config.urls.iter().map(ToString::to_string).collect();
         urls.sort();
-        let dialect = match (config.codec.dialect.has_extras(), config.has_groups) {
-            (false, false) => None,
-            (true, false) => Some("raft-rs"),
-            (false, true) => Some("groups"),
-            (true, true) => Some("raft-rs, groups"),
-        };
+        let dialect = dialect(config);
         Self {
             id_text: config.id.to_string(),
             cluster_text: config.cluster.to_string(),
@@ -31,5 +28,48 @@ impl Identity {
             #[cfg(feature = "secret")]
             keyring: config.secret.as_ref().map(|secret| Keyring::new(secret, config.cluster)),
         }
+    }
+}
+
+/// Returns the name of the dialect, or `None` if etcd can read it.
+const fn dialect(config: &TransportConfig) -> Option<&'static str> {
+    match (config.codec.dialect.has_extras(), config.has_groups) {
+        (false, false) => None,
+        (true, false) => Some("raft-rs"),
+        (false, true) => Some("groups"),
+        (true, true) => Some("raft-rs, groups"),
+    }
+}
+
+impl Signature {
+    /// Returns both values of what `error` says to differ. `expected` is the member that was dialed.
+    pub(crate) fn difference(
+        &self,
+        error: &ConnectionError,
+        expected: Option<MemberId>,
+        config: &TransportConfig,
+    ) -> Option<String> {
+        let names = &config.names;
+        let (what, theirs, ours) = match error {
+            ConnectionError::ClusterMismatch => {
+                // An application writes its cluster id in decimal, and etcd in hex.
+                let text =
+                    |id: ClusterId| if names.are_own() { id.0.to_string() } else { id.to_string() };
+                ("cluster id", text(self.cluster?), text(config.cluster))
+            }
+            ConnectionError::MemberMismatch => {
+                let (found, expected) = (names.of(self.member?), names.of(expected?));
+                return (found != expected).then(|| format!("its id is {found}, not {expected}"));
+            }
+            ConnectionError::IncompatibleVersion => {
+                ("version", self.version.as_ref()?.to_string(), config.version.to_string())
+            }
+            ConnectionError::DialectMismatch => {
+                let text = |dialect: Option<&str>| format!("{:?}", dialect.unwrap_or("etcd"));
+                ("dialect", text(Some(self.dialect.as_deref()?)), text(dialect(config)))
+            }
+            _ => return None,
+        };
+        (theirs != ours).then(|| format!("its {what} is {theirs}, and ours is {ours}"))
     }
 }

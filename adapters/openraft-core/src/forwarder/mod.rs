@@ -10,6 +10,7 @@
 //! while raft syncs its log.
 
 mod batch_call;
+mod expiry;
 mod gathering;
 mod packing;
 mod parts;
@@ -32,7 +33,7 @@ use queue::{Checked, Reply, Waiting};
 use raftwire::MemberId;
 use raftwire::transport::CallErrorKind;
 use restart::Restart;
-use std::fmt::{self, Display};
+use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -359,7 +360,11 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
             }
             // A further attempt would time out at once. The caller would then not know whether the command is applied.
             if self.left(start) <= pause {
-                return Err(self.timed_out(error.text));
+                let mut last = self.timed_out(error.text);
+                if error.kind == ErrorKind::Refused {
+                    last.kind = error.kind;
+                }
+                return Err(last);
             }
             pause = PAUSE_MAX.min(pause * 2);
         }
@@ -415,7 +420,9 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
             NameTooLong | RequestTooLarge { .. } | Stopped | Unsupported => {
                 Failure::Final(failed(&error.kind, false))
             }
-            _ => Failure::Passing(failed(&error.kind, false)),
+            _ => Failure::Passing(
+                failed(&error.kind, false).followed_by(&host.circumstances(&error)),
+            ),
         })?;
         let unreadable = |it| Failure::Final(Error::new(ErrorKind::Failed, leader, it, is_write));
         match Answer::read(answer).map_err(unreadable)? {
@@ -429,24 +436,6 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
 
     fn left(&self, start: Instant) -> Duration {
         self.timeout.saturating_sub(start.elapsed())
-    }
-
-    fn unanswered(&self, leader: &R::Id) -> Error {
-        let reason = format!("no answer within {:?}{}", self.timeout, self.likely_cause());
-        Error::new(ErrorKind::Timeout, leader, reason, true)
-    }
-
-    fn timed_out(&self, reason: impl Display) -> Error {
-        let cause = self.likely_cause();
-        let text = format!("no success within {:?}: {reason}{cause}", self.timeout);
-        Error::local(ErrorKind::Timeout, text)
-    }
-
-    /// Returns the last error of this node's raft with another node, if it is recent.
-    fn likely_cause(&self) -> String {
-        let last = self.shared.link.last_fault();
-        let recent = last.as_ref().filter(|(time, _)| time.elapsed() <= self.timeout.max(TIMEOUT));
-        recent.map_or_else(String::new, |(_, text)| format!(". The last error was from {text}"))
     }
 }
 

@@ -200,7 +200,7 @@ impl<R: Release> Link<R> {
         if self.refusals.allows() {
             tracing::warn!(
                 group = self.group.0,
-                %peer,
+                peer = %self.host.transport.config().names.of(peer),
                 reason,
                 "refused a request of a leader: if that node is newer, upgrade this one"
             );

@@ -1,12 +1,13 @@
 //! Tells the transport what the memberships of all groups say: which nodes there are, and at which addresses.
 
+use super::names::{Name, Names};
 use crate::error::ErrorKind;
 use crate::wire::id::{NodeId, member};
 use raftwire::raftpb::Message;
 use raftwire::transport::{PeerUrl, Transport, TransportError};
 use raftwire::{GroupId, MemberId};
 use std::any::Any;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// How many addresses of one node are tried while groups disagree on it.
@@ -51,11 +52,13 @@ pub(crate) struct Directory {
     /// Whether the transport accepts addresses with and without TLS.
     allows_both: bool,
     nodes: Mutex<HashMap<MemberId, Known>>,
+    names: Names,
 }
 
 #[derive(Debug)]
 struct Known {
     id: Box<dyn Any + Send>,
+    _name: Option<Name>,
     /// The address that each group has for the node.
     named: HashMap<GroupId, String>,
     /// The groups whose membership has the node, and whether this host belongs to them too.
@@ -124,8 +127,9 @@ impl Directory {
         local: MemberId,
         has_tls: bool,
         allows_both: bool,
+        names: Names,
     ) -> Self {
-        Self { transport, local, has_tls, allows_both, nodes: Mutex::default() }
+        Self { transport, local, has_tls, allows_both, nodes: Mutex::default(), names }
     }
 
     fn nodes(&self) -> MutexGuard<'_, HashMap<MemberId, Known>> {
@@ -141,6 +145,7 @@ impl Directory {
         let (mut nodes, member) = (self.nodes(), member(node));
         let known = nodes.entry(member).or_insert_with(|| Known {
             id: Box::new(node.clone()),
+            _name: self.names.add(member, node),
             named: HashMap::new(),
             groups: HashMap::new(),
             unreported: HashSet::new(),
@@ -283,6 +288,13 @@ impl Directory {
     /// Returns why the address of a node cannot be used.
     pub(crate) fn fault(&self, member: MemberId) -> Option<String> {
         self.nodes().get(&member)?.fault.clone().map(String::from)
+    }
+
+    /// Returns the other hosts in the membership of `group`, in the order of their ids.
+    pub(crate) fn hosts(&self, group: GroupId) -> BTreeSet<MemberId> {
+        let nodes = self.nodes();
+        let named = nodes.iter().filter(|(_, known)| known.groups.contains_key(&group));
+        named.map(|(member, _)| *member).filter(|member| *member != self.local).collect()
     }
 
     /// Counts a new client of a node, or one that has ended.

@@ -69,10 +69,11 @@ impl MessageHandler<Message> for Fallback {
     fn event(&self, event: &Event<'_>) {
         match event {
             Event::NotPosted { peer, error, .. } => {
+                let text = format!("{error}{}", self.transport.circumstances(*peer, error));
                 let mut errors = self.errors();
                 // Strangers come and go.
                 errors.retain(|known, _| self.transport.peer(*known).is_some());
-                errors.insert(*peer, error.to_string());
+                errors.insert(*peer, text);
             }
             // A peer that still has a stream with an earlier process of this node answers 409. Accept any status here,
             // because only the first status of an outage is reported, and a proxy may have sent that one.

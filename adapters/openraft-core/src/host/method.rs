@@ -122,6 +122,10 @@ impl Host {
         }
         match self.transport.call(member, method.name, request, timeout).await {
             Err(error) if self.has_met_old_peer(&error) => Err(Error::old_peer(node)),
+            Err(error) => {
+                let circumstances = self.circumstances(&error);
+                method.decode(node, Err(error)).map_err(|it| it.followed_by(&circumstances))
+            }
             answer => method.decode(node, answer),
         }
     }

@@ -10,6 +10,7 @@ mod fallback;
 #[doc(hidden)]
 pub(crate) mod groups;
 pub(crate) mod method;
+mod names;
 
 use crate::wire::forwarded::{Answer, READ, REST, WRITE, WRITES};
 use bytes::Bytes;
@@ -17,6 +18,7 @@ use config::{HostConfig, adjust};
 use directory::Directory;
 use fallback::Fallback;
 use groups::Groups;
+use names::Names;
 use raftwire::raftpb::Message;
 use raftwire::transport::{
     Call, CallError, CallErrorKind, Cleartext, GroupRouter, PeerUrl, SnapshotLimits, Transport,
@@ -92,10 +94,13 @@ impl Host {
         let no_runtime = |_| TransportError::Config("start a host within a tokio runtime");
         let runtime = Handle::try_current().map_err(no_runtime)?;
         adjust(&mut config);
+        let names = Names::default();
+        config.names = names.for_transport();
         let (snapshot_limits, call_bytes_max) = (config.snapshot_limits, config.call_bytes_max);
         let allows_both = config.cleartext == Cleartext::Allow;
         let transport = Transport::new(config)?;
-        let directory = Arc::new(Directory::new(transport.clone(), id, url.is_tls(), allows_both));
+        let directory =
+            Arc::new(Directory::new(transport.clone(), id, url.is_tls(), allows_both, names));
         let groups = Arc::<Groups>::default();
         let fallback = Arc::new(Fallback::new(transport.clone(), groups.clone()));
         let router = Arc::new(GroupRouter::with_fallback(fallback.clone()));
@@ -158,6 +163,14 @@ impl Host {
             && self.transport.is_old_peer(error.peer) == Some(true)
     }
 
+    /// Returns the text that follows that of a call's error: the node's address, and what differs.
+    pub(crate) fn circumstances(&self, error: &CallError) -> String {
+        match &error.kind {
+            CallErrorKind::Connection(cause) => self.transport.circumstances(error.peer, cause),
+            _ => String::new(),
+        }
+    }
+
     pub fn remove(&self, group: GroupId) {
         self.close_inbox(group);
         self.groups.all().remove(&group);
@@ -176,7 +189,16 @@ impl Host {
 
     pub async fn stop(&self) {
         self.transport.stop().await;
-        // Each group refers to its raft, and the raft to this host.
+        self.remove_all();
+    }
+
+    pub fn abort(&self) {
+        self.transport.abort();
+        self.remove_all();
+    }
+
+    /// Each group refers to its raft, and the raft to this host. This ends those cycles.
+    fn remove_all(&self) {
         let groups: Vec<_> = self.groups.all().keys().copied().collect();
         groups.into_iter().for_each(|group| self.remove(group));
     }

@@ -8,6 +8,8 @@ use crate::adapter::{ClusterId, ErrorKind, GroupId, Host, HostConfig, Method, Se
 use crate::shared::cluster::{
     MINUTE, Node, URL, WAIT, address, bind, config, put, settings, until,
 };
+use crate::shared::lines::Lines;
+use crate::shared::outages::{refused_write, status, until_reachable_is};
 use crate::store::Store;
 use crate::{Network, Raft, RaftNetwork, Types, log};
 use openraft::network::RPCOption;
@@ -112,18 +114,24 @@ fn with_secret(settings: HostConfig, secret: &str) -> HostConfig {
 
 #[tokio::test]
 async fn open_appends_follow_a_node_both_ways() {
+    Lines::collect();
     let (old, port) = (Stuck::default(), Port::open().await);
     let leader = with_old(settings(0), &old).await;
     leader.found([(0, address(&leader.host))]).await;
     until(async || leader.raft.add_learner(1, port.node.clone(), false).await).await;
     // A heartbeat and an append.
     raftwire_testkit::until(|| (old.0.load(SeqCst) >= 2).then_some(())).await;
+    let before = until_reachable_is(&leader.host, 1, true).await;
+    assert_eq!((before.is_old, before.carried), (true, 0));
 
     let learner = port.switch().await;
     learner.applied(leader.put("color", "blue").await).await;
     old.0.store(0, SeqCst);
     learner.applied(learner.put("color", "red").await).await;
     assert_eq!(old.0.load(SeqCst), 0);
+    let after = status(&leader.host, 1);
+    assert!(!after.is_old && after.carried > 0, "{after:?}");
+    assert_eq!(Lines::count("refused a", "") + Lines::count("WARN", ""), 0, "{}", Lines::text());
 
     port.go_back(learner).await;
     leader.put("color", "green").await;
@@ -207,6 +215,30 @@ async fn a_node_that_refuses_the_secret_or_the_certificate_is_not_old() {
         assert!(!error.is_old_peer() && error.to_string().contains(cause), "{error}");
         assert_eq!(error.kind(), ErrorKind::Refused, "{error}");
     }
+}
+
+#[tokio::test]
+async fn a_forwarder_tells_a_wrong_secret_from_a_timeout() {
+    let other = bind(with_secret(settings(12), "wrong"));
+    let error = refused_write(with_secret(settings(0), "right"), &other).await;
+    assert!(error.contains("node 12: the peer has another secret"), "{error}");
+}
+
+#[tokio::test]
+async fn a_forwarder_tells_that_its_leader_refuses_it() {
+    let port = raftwire_testkit::port::ReservedPort::new();
+    let first = |secret| Host::bind(with_secret(settings(0), secret), port.address()).unwrap();
+    let [second, third] = [1, 2].map(|id| bind(with_secret(settings(id), "right")));
+    let hosts = [first("right"), second, third];
+    let nodes = crate::shared::cluster::group(&hosts, 0, 0).await;
+    nodes[0].stop().await;
+    let _other = first("wrong");
+    let hasty = nodes[1].forwarder.clone().with_timeout(Duration::from_millis(100));
+    until(async || {
+        let error = hasty.write(put("color", "blue")).await.unwrap_err();
+        (error.kind() == ErrorKind::Refused).then_some(()).ok_or(error)
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -1,13 +1,12 @@
 //! A rolling upgrade of an application whose commands get a field and a variant.
 
 use super::cluster::Node;
+use super::lines::Lines;
 use super::simulated::{MS, cluster};
 use crate::adapter::{BoxError, ErrorKind, Format, Serde, Strict};
 use crate::store::{Command, Store};
 use bytes::Bytes;
 use raftwire_testkit::links::Links;
-use std::cell::RefCell;
-use std::io;
 use tokio::time::sleep;
 
 /// The format of a node before the upgrade. An own `TypeConfig` would compile openraft once more.
@@ -45,7 +44,7 @@ async fn an_old_node_waits_at_a_new_variant() {
 
 /// Upgrades one node after the other, and writes `command` too early.
 async fn upgrade_with(command: Command, cause: &str) {
-    Warnings::collect();
+    Lines::collect();
     let mut nodes = cluster(&Links::new(1000, MS), 3, Old).await;
     nodes[0].put("color", "blue").await;
     nodes[1].restart(Serde::STRICT, Store::default()).await;
@@ -67,7 +66,7 @@ async fn upgrade_with(command: Command, cause: &str) {
     let error = hasty.ensure_linearizable().await.unwrap_err();
     assert!(error.to_string().contains(cause), "{error}");
     for line in ["cannot replicate to a node", "refused a request of a leader"] {
-        assert!((1..=3).contains(&Warnings::count(line, cause)), "{line}");
+        assert!((1..=3).contains(&Lines::count(line, cause)), "{line}");
     }
 
     // While the old node is down, openraft begins to pause between its calls.
@@ -95,40 +94,5 @@ async fn keeps_its_leader(nodes: &[Node], term: u64) {
         for node in nodes {
             assert_eq!(node.term().await, term, "node {} after {second} s", node.id);
         }
-    }
-}
-
-/// The log of the current thread, on which a test runs all its nodes.
-struct Warnings;
-
-thread_local! {
-    static WARNINGS: RefCell<String> = RefCell::default();
-}
-
-impl Warnings {
-    /// The subscriber is global, because tracing turns a line off if a thread without a subscriber reaches it first.
-    fn collect() {
-        use tracing_subscriber::prelude::*;
-
-        let ours = tracing_subscriber::filter::Targets::new()
-            .with_target("raftwire_openraft", tracing::Level::WARN);
-        let _ = tracing_subscriber::fmt().with_writer(|| Self).finish().with(ours).try_init();
-        WARNINGS.take();
-    }
-
-    fn count(line: &str, cause: &str) -> usize {
-        let matches = |it: &&str| it.contains(line) && it.contains(cause);
-        WARNINGS.with_borrow(|text| text.lines().filter(matches).count())
-    }
-}
-
-impl io::Write for Warnings {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        WARNINGS.with_borrow_mut(|text| text.push_str(&String::from_utf8_lossy(bytes)));
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }

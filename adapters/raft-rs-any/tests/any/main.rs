@@ -6,6 +6,7 @@ mod cluster;
 mod codecs;
 mod network;
 mod old_network;
+mod outages;
 mod proposals;
 mod removal;
 mod repeats;

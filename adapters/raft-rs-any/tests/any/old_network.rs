@@ -27,7 +27,7 @@ fn start(
     (host, old, listener)
 }
 
-fn old_server(listener: &TcpListener) -> JoinHandle<()> {
+pub(crate) fn old_server(listener: &TcpListener) -> JoinHandle<()> {
     listener.set_nonblocking(true).unwrap();
     let listener = tokio::net::TcpListener::from_std(listener.try_clone().unwrap()).unwrap();
     tokio::spawn(async move {

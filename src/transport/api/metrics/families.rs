@@ -6,9 +6,10 @@
 //! The help texts of etcd's metrics are etcd's.
 
 use super::{Family, Rows, Source, Value};
+use crate::error::Fault;
 use crate::transport::peer::Peer;
 use crate::transport::report::snapshot_counters::SnapshotCounters;
-use crate::transport::{PeerStats, PipelineStats, QueueLevel, StreamKind, StreamStats};
+use crate::transport::{PeerStats, PeerStatus, PipelineStats, QueueLevel, StreamKind, StreamStats};
 use prometheus::proto::MetricType::{self, COUNTER, GAUGE, HISTOGRAM};
 
 /// The label of all senders that are not peers.
@@ -304,7 +305,38 @@ pub(super) const FAMILIES: &[Family] = &[
     ),
 ];
 
+/// The families that only the adapters have.
+pub(super) const NODE_FAMILIES: &[Family] = &[
+    family(
+        GAUGE,
+        "raftwire_peer_reachable",
+        "Whether this node reaches the peer, on either network. Absent while that is unknown.",
+        &["Remote"],
+        |source, rows| source.each_flag(rows, |status| status.is_reachable),
+    ),
+    family(
+        GAUGE,
+        "raftwire_peer_misconfigured",
+        "Whether a setting keeps the peer unreachable, such as a secret or an address.",
+        &["Remote"],
+        |source, rows| source.each_flag(rows, |status| Some(status.fault == Some(Fault::Settings))),
+    ),
+    family(
+        GAUGE,
+        "raftwire_peer_on_old_network",
+        "Whether the messages to the peer take the old network.",
+        &["Remote"],
+        |source, rows| source.each_flag(rows, |status| Some(status.is_old)),
+    ),
+];
+
 impl Source<'_> {
+    fn each_flag(&self, rows: &mut Rows, flag: fn(&PeerStatus) -> Option<bool>) {
+        self.each(|id, _, peer| {
+            flag(&peer.status()).inspect(|flag| rows.add(&[id], u64::from(*flag)));
+        });
+    }
+
     fn each(&self, mut read: impl FnMut(&str, &PeerStats, &Peer)) {
         for (id, stats, peer) in &self.peers {
             read(id, stats, peer);

@@ -9,11 +9,11 @@ mod families;
 
 use crate::MemberId;
 use crate::buf::Pool;
-use crate::transport::PeerStats;
 use crate::transport::peer::Peer;
 use crate::transport::peer::peers::Peers;
 use crate::transport::report::histogram::Durations;
-use families::FAMILIES;
+use crate::transport::{MemberNames, PeerStats, TransportConfig};
+use families::{FAMILIES, NODE_FAMILIES};
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::{
     Bucket, Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily, MetricType,
@@ -28,6 +28,10 @@ use std::time::Duration;
 ///
 /// - `etcd_network_...`: the metrics of etcd's peer transport, with its names, types, labels and buckets
 /// - `raftwire_...`: queues, dropped messages, system calls, memory and clocks
+///
+/// Labels have the ids of members in hex. With an adapter, each metric of a peer also has the label `Node`, with the
+/// application's own id. `raftwire_peer_reachable`, `raftwire_peer_misconfigured` and `raftwire_peer_on_old_network` then show
+/// [its status](crate::transport::PeerStatus).
 ///
 /// Three things differ from etcd. Bytes are those on the connection, with all framing, where etcd counts the size
 /// of the messages. Link heartbeats belong to their sender, where etcd counts them for member 0. All
@@ -51,19 +55,29 @@ pub struct Metrics {
     local: MemberId,
     peers: Arc<Peers>,
     pool: Pool,
+    names: MemberNames,
     descriptions: Vec<Desc>,
 }
 
 impl Metrics {
-    pub(crate) fn new(local: MemberId, peers: Arc<Peers>, pool: Pool) -> Self {
+    pub(crate) fn new(config: &TransportConfig, peers: Arc<Peers>) -> Self {
+        let names = config.names.clone();
         let description = |family: &Family| {
-            let labels = family.labels.iter().map(ToString::to_string).collect();
+            let node = family.peer_label(&names).map(|_| &NODE);
+            let labels = family.labels.iter().chain(node).map(ToString::to_string).collect();
             let (name, help) = (family.name.to_owned(), family.help.to_owned());
             Desc::new(name, help, labels, HashMap::new()).ok()
         };
-        let descriptions = FAMILIES.iter().filter_map(description).collect();
-        Self { local, peers, pool, descriptions }
+        let descriptions = families(&names).filter_map(description).collect();
+        Self { local: config.id, peers, pool: config.pool.clone(), names, descriptions }
     }
+}
+
+/// The label with the application's id of a peer.
+const NODE: &str = "Node";
+
+fn families(names: &MemberNames) -> impl Iterator<Item = &'static Family> {
+    FAMILIES.iter().chain(if names.are_own() { NODE_FAMILIES } else { &[] })
 }
 
 impl Collector for Metrics {
@@ -77,7 +91,7 @@ impl Collector for Metrics {
             metrics: self,
             peers: peers.map(|peer| (peer.id.to_string(), peer.stats(), peer)).collect(),
         };
-        FAMILIES.iter().map(|family| family.read(&source)).collect()
+        families(&self.names).map(|family| family.read(&source)).collect()
     }
 }
 
@@ -114,11 +128,21 @@ impl Rows {
 }
 
 impl Family {
+    /// Returns the position of the label with a peer's id, if the family also gets the label [`NODE`].
+    fn peer_label(&self, names: &MemberNames) -> Option<usize> {
+        let at = self.labels.iter().position(|it| matches!(*it, "To" | "From" | "Remote"));
+        at.filter(|_| names.are_own())
+    }
+
     fn read(&self, source: &Source<'_>) -> MetricFamily {
         let mut rows = Rows::default();
         (self.read)(source, &mut rows);
-        let metric = |(labels, value): (Vec<String>, Value)| {
-            let pairs = self.labels.iter().zip(labels).map(|(name, value)| {
+        let names = &source.metrics.names;
+        let metric = |(mut labels, value): (Vec<String>, Value)| {
+            if let Some(id) = self.peer_label(names).and_then(|at| labels.get(at)) {
+                labels.push(id.parse().map_or_else(|_| id.clone(), |id| names.of(id)));
+            }
+            let pairs = self.labels.iter().chain([&NODE]).zip(labels).map(|(name, value)| {
                 let mut pair = LabelPair::default();
                 pair.set_name((*name).to_owned());
                 pair.set_value(value);

@@ -23,9 +23,12 @@ use crate::transport::net::body::{BodyReader, BodyTimeout};
 use crate::transport::net::receipts::POSTED_BYTES_MIN;
 use crate::transport::net::socket::{register_here, write_all};
 use crate::transport::peer::contact::Claim;
+use crate::transport::protocol::request::precondition;
 use crate::transport::protocol::response::{HttpResponse, write_calls_head, write_push_head};
+use crate::transport::protocol::signature::Signature;
 use crate::transport::protocol::snapshot_part::{PartKind, SNAPSHOT, WAITS};
 use crate::transport::protocol::stream_codec::StreamCodec;
+use crate::transport::report::event::Facts;
 use crate::transport::send::Carriage;
 use crate::transport::{
     BoxSocket, ConnectionError, Event, HttpRequest, StreamKind, TransportMessage,
@@ -367,6 +370,7 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
         let date = http_date(Timestamp::now());
         response.write(&date, request.head.method == "HEAD", closes, &mut self.responses);
         if response.status >= 400 {
+            self.server.refused = Signature::of(&request.head.headers);
             self.report(&Refusal::of(&response));
         }
         if closes {
@@ -530,7 +534,10 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
     fn report(&self, refusal: &Refusal) {
         let Refusal { status, text } = refusal;
         let event = Event::Refused { from: self.from, status: Some(*status), reason: text };
-        self.context.emit(&event);
+        let (sender, error) = (&self.server.refused, precondition(text.as_bytes()));
+        let difference = sender.difference(&error, None, &self.context.config);
+        let (sender, difference) = (sender.member, difference.as_deref());
+        self.context.emit_with(&event, Facts { address: None, sender, difference });
     }
 
     /// Writes the last responses, and closes the connection.

@@ -18,6 +18,7 @@ use crate::http::{Body, HeadLimits, Headers, RequestHead};
 use crate::transport::peer::contact::Membership;
 use crate::transport::protocol::identity::{DUPLEX, Identity, is_raftwire, names_duplex};
 use crate::transport::protocol::response::{HttpResponse, write_duplex_head, write_stream_head};
+use crate::transport::protocol::signature::Signature;
 use crate::transport::protocol::stream_codec::StreamCodec;
 use bytes::{Buf, BytesMut};
 use jiff::Timestamp;
@@ -36,6 +37,8 @@ pub(super) struct HttpServer {
     greeter: Greeter,
     /// Whether raftwire has asked for the stream, and not etcd.
     pub(super) is_raftwire: bool,
+    /// What the sender of the last refused request has said about itself.
+    pub(super) refused: Signature,
 }
 
 /// What the caller does next.
@@ -106,6 +109,7 @@ impl HttpServer {
             incomplete: 0,
             greeter: Greeter::default(),
             is_raftwire: false,
+            refused: Signature::default(),
         }
     }
 
@@ -135,6 +139,7 @@ impl HttpServer {
             Err(error) => {
                 let response = HttpResponse::error(400, &error.to_string());
                 response.write(&http_date(now()), false, true, out);
+                self.refused = Signature::default();
                 return Step::Close(Some(Refusal::of(&response)));
             }
         };
@@ -149,11 +154,13 @@ impl HttpServer {
                 Step::Refused(refusal) => Step::Close(Some(refusal)),
                 _ => Step::Close(None),
             };
+            self.refused = Signature::of(&head.headers);
             response.write(&http_date(now()), is_head, matches!(step, Step::Close(_)), out);
             return step;
         }
         let mut refuse = |response: HttpResponse, now: Timestamp, closes: bool| {
             response.write(&http_date(now), is_head, closes, out);
+            self.refused = Signature::of(&head.headers);
             let refusal = Refusal::of(&response);
             if closes { Step::Close(Some(refusal)) } else { Step::Refused(refusal) }
         };

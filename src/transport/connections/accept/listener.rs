@@ -4,10 +4,13 @@
 
 use crate::transport::connections::context::TaskContext;
 use crate::transport::{BoxSocket, Event, SocketOptions, TransportError, TransportMessage};
+use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll};
 use std::time::Duration;
+use tokio::net::TcpStream;
 use tokio::time::sleep;
 
 /// The pause after an error of the listener, for example if the process has too many open files.
@@ -35,14 +38,45 @@ impl Listener {
         options: &SocketOptions,
     ) -> io::Result<(BoxSocket, Option<SocketAddr>)> {
         match self {
-            Self::Tcp(listener) => {
-                let (socket, from) = listener.accept().await?;
-                // This fails if the other side has already disconnected. Then the first read fails too.
-                let _ = options.apply(&socket);
-                Ok((Box::new(socket), Some(from)))
-            }
+            Self::Tcp(listener) => Ok(with_options(listener.accept().await?, options)),
             #[cfg(unix)]
             Self::Unix(listener) => Ok((Box::new(listener.accept().await?.0), None)),
+        }
+    }
+}
+
+type Accepted = (BoxSocket, Option<SocketAddr>);
+
+fn with_options((socket, from): (TcpStream, SocketAddr), options: &SocketOptions) -> Accepted {
+    // This fails if the other side has already disconnected. Then the first read fails too.
+    let _ = options.apply(&socket);
+    (Box::new(socket), Some(from))
+}
+
+/// A listener that any thread can close at once. Aborting its task would close it only when the runtime runs next.
+#[derive(Clone)]
+pub(crate) struct Port(Arc<Mutex<Option<Listener>>>);
+
+impl Port {
+    pub(crate) fn new(listener: Listener) -> Self {
+        Self(Arc::new(Mutex::new(Some(listener))))
+    }
+
+    pub(crate) fn close(&self) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+
+    fn poll_accept(
+        &self,
+        options: &SocketOptions,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<Accepted>> {
+        match &*self.0.lock().unwrap_or_else(PoisonError::into_inner) {
+            Some(Listener::Tcp(it)) => it.poll_accept(cx).map_ok(|it| with_options(it, options)),
+            #[cfg(unix)]
+            Some(Listener::Unix(it)) => it.poll_accept(cx).map_ok(|it| (Box::new(it.0) as _, None)),
+            // The task is about to be aborted.
+            None => Poll::Pending,
         }
     }
 }
@@ -50,11 +84,11 @@ impl Listener {
 /// Passes connections to `serve` until `serve` fails, which means that the transport has stopped.
 pub(crate) async fn accept_connections<M: TransportMessage>(
     context: Arc<TaskContext<M>>,
-    listener: Listener,
+    port: Port,
     serve: impl Fn(BoxSocket, Option<SocketAddr>) -> Result<(), TransportError>,
 ) {
     loop {
-        match listener.accept(&context.config.socket).await {
+        match poll_fn(|cx| port.poll_accept(&context.config.socket, cx)).await {
             Ok((socket, from)) => {
                 if serve(socket, from).is_err() {
                     return;

@@ -30,5 +30,5 @@ pub(crate) use connection::serve_connection;
 #[cfg(feature = "tls-no-provider")]
 pub(crate) use cpu_share::CpuShare;
 pub use listener::Listener;
-pub(crate) use listener::{ERROR_PAUSE, accept_connections, concerns_one_connection};
+pub(crate) use listener::{ERROR_PAUSE, Port, accept_connections, concerns_one_connection};
 pub(crate) use snapshot_parts::PartedSnapshots;

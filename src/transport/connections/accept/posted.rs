@@ -101,7 +101,7 @@ impl<M: TransportMessage> TaskContext<M> {
         group: GroupId,
         message: M,
     ) -> Result<bool, Refused> {
-        if self.peers.receiver(from).is_some_and(|sender| sender.is_cut()) {
+        if self.peers.receiver(from).is_some_and(|sender| sender.is_ignored()) {
             return Ok(false);
         }
         let lifts_ban = || self.handler.lifts_ban(from, group, &message);

@@ -18,8 +18,8 @@ use crate::transport::StreamKind;
 use crate::transport::connections::remotes::sender;
 use crate::transport::peer::contact::Membership;
 use crate::transport::protocol::identity::{
-    CALLS_PATH, CALLS_PROTOCOL, Identity, MIN_CLUSTER_VERSION, PUSH_PREFIX, PUSH_PROTOCOL, RAFT_TO,
-    SERVER_VERSION, read_call_bytes_max, read_version,
+    CALLS_PATH, CALLS_PROTOCOL, DIALECT, GREETING, Identity, MIN_CLUSTER_VERSION, PUSH_PREFIX,
+    PUSH_PROTOCOL, RAFT_TO, SERVER_VERSION, read_call_bytes_max, read_version,
 };
 use crate::transport::protocol::response::HttpResponse;
 use crate::transport::protocol::snapshot_part::PartKind;
@@ -115,7 +115,7 @@ fn check_stream(
         Membership::Peer => {}
     }
     if request.headers.get(RAFT_TO) != Some(identity.id_text.as_bytes()) {
-        return Err(HttpResponse::error(412, "to field mismatch"));
+        return Err(other_receiver(identity));
     }
     check_dialect(request, identity)?;
     Ok(Endpoint::Stream { codec: codec?, from })
@@ -147,7 +147,7 @@ fn check_calls(
     check_method(request, "GET")?;
     check_sender(request, identity)?;
     if headers.get(RAFT_TO) != Some(identity.id_text.as_bytes()) {
-        return Err(HttpResponse::error(412, "to field mismatch"));
+        return Err(other_receiver(identity));
     }
     check_dialect(request, identity)?;
     // A handler must be able to tell the calls of this member from those of the network.
@@ -168,6 +168,12 @@ fn check_calls(
         Membership::ConnectedElsewhere if identity.dialect.is_none() => Err(connected_elsewhere()),
         _ => Ok(Endpoint::Calls { from, bytes_max }),
     }
+}
+
+/// In raftwire's own dialects, the response names this member, so that the sender can log it.
+fn other_receiver(identity: &Identity) -> HttpResponse {
+    let response = HttpResponse::error(412, "to field mismatch");
+    identity.dialect.iter().fold(response, |it, _| it.with(GREETING, &identity.id_text))
 }
 
 pub(super) fn moved() -> HttpResponse {
@@ -206,14 +212,17 @@ fn check_receiver(request: &RequestHead, identity: &Identity) -> Result<(), Http
     let to = request.headers.get(RAFT_TO).filter(|_| identity.has_groups);
     match to.is_none_or(|to| to == identity.id_text.as_bytes()) {
         true => Ok(()),
-        false => Err(HttpResponse::error(412, "to field mismatch")),
+        false => Err(other_receiver(identity)),
     }
 }
 
 fn check_dialect(request: &RequestHead, identity: &Identity) -> Result<(), HttpResponse> {
     match identity.has_dialect_of(&request.headers) {
         true => Ok(()),
-        false => Err(HttpResponse::error(412, "dialect mismatch")),
+        false => {
+            let response = HttpResponse::error(412, "dialect mismatch");
+            Err(identity.dialect.iter().fold(response, |it, dialect| it.with(DIALECT, dialect)))
+        }
     }
 }
 

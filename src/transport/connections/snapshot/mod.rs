@@ -22,6 +22,7 @@ use crate::transport::handler::snapshot_body::Source;
 use crate::transport::net::client::HttpClient;
 use crate::transport::peer::Peer;
 use crate::transport::peer::snapshot_places::Place;
+use crate::transport::report::event::Facts;
 use crate::transport::{
     ConnectionError, Event, SendError, SnapshotBody, TransportConfig, TransportMessage,
 };
@@ -143,7 +144,11 @@ impl SnapshotRequest {
                 }
                 Err(error) => {
                     drop(transfer);
-                    context.emit(&Event::NotPosted { peer: peer.id, error });
+                    // A failure has switched to the next address.
+                    let url = peer.contact().urls().pop();
+                    let facts =
+                        Facts { address: url.as_ref().map(|it| it as _), ..Facts::default() };
+                    context.emit_with(&Event::NotPosted { peer: peer.id, error }, facts);
                 }
             }
             // Otherwise the peer would wait for the next part.

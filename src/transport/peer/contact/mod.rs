@@ -43,6 +43,7 @@ pub(crate) use standing::{Naming, Standing, Usage};
 pub(crate) use verdict::Finding;
 
 use crate::MemberId;
+use crate::error::Fault;
 use crate::transport::net::proxy::Unreached;
 use crate::transport::protocol::identity::Process;
 use crate::transport::{ConnectionError, Direction, PeerUrl, Redial, StreamKind};
@@ -121,6 +122,10 @@ pub(crate) struct Contact {
     was_heard: bool,
     active_since: Option<Instant>,
     disconnections: u64,
+    /// The fault and the text of the last failed dial or silence. A dialed stream clears it.
+    pub(crate) last_failure: Option<(Option<Fault>, String)>,
+    /// Whether the last dial has reached a server of the old network. `None` if it could not tell.
+    pub(crate) old_server_answers: Option<bool>,
     effects: Effects,
 }
 
@@ -142,6 +147,8 @@ impl Contact {
             was_heard: false,
             active_since: None,
             disconnections: 0,
+            last_failure: None,
+            old_server_answers: None,
             effects: Effects::default(),
         }
     }
@@ -241,6 +248,7 @@ impl Contact {
         let works = hears || (self.count(Role::Outgoing) > 0 && silence.is_none());
         if !works && self.active_since.take().is_some() {
             self.disconnections += 1;
+            self.last_failure.get_or_insert_with(|| (error.fault(), error.to_string()));
         }
         self.effects.silence = silence.filter(|_| !hears && std::mem::take(&mut self.was_heard));
     }
@@ -387,7 +395,10 @@ impl Contact {
         self.judge(Finding::Raftwire, now);
         self.effects.has_changed = true;
         match role {
-            Role::Dialed => self.failures.forget(Reporter::Stream(kind)),
+            Role::Dialed => {
+                self.last_failure = None;
+                self.failures.forget(Reporter::Stream(kind));
+            }
             Role::Pushed => _ = self.pauses.heard(None, true, now),
             Role::Outgoing => {
                 let reader = self.readers[at].process;
@@ -515,6 +526,15 @@ impl Contact {
     /// the other connections work. Here a peer stays active as long as any of them works.
     pub(crate) const fn activity(&self) -> (Option<Instant>, u64) {
         (self.active_since, self.disconnections)
+    }
+
+    /// Whether this member reaches the peer, on raftwire or on the old network. `None` if no dial could tell.
+    pub(crate) fn is_reachable(&self) -> Option<bool> {
+        match self.is_old() {
+            Some(true) => self.old_server_answers,
+            _ if self.active_since.is_some() => Some(true),
+            _ => self.last_failure.is_some().then_some(false),
+        }
     }
 
     fn count(&self, role: Role) -> usize {

@@ -1,0 +1,46 @@
+//! The error of a request whose time has run out, with the likely cause.
+
+use super::{Forwarder, TIMEOUT};
+use crate::error::{Error, ErrorKind};
+use crate::wire::release::Release;
+use raftwire::error::Fault;
+use std::fmt::Display;
+
+impl<R: Release, T: Send + 'static> Forwarder<R, T> {
+    /// Returns the error for a write that `leader` may still commit.
+    pub(super) fn unanswered(&self, leader: &R::Id) -> Error {
+        let (kind, cause) = self.likely_cause();
+        Error::new(kind, leader, format!("no answer within {:?}{cause}", self.timeout), true)
+    }
+
+    pub(super) fn timed_out(&self, reason: impl Display) -> Error {
+        let (kind, cause) = self.likely_cause();
+        Error::local(kind, format!("no success within {:?}: {reason}{cause}", self.timeout))
+    }
+
+    /// Returns the kind of the error, and the sentence that follows its text.
+    fn likely_cause(&self) -> (ErrorKind, String) {
+        if let Some(refusal) = self.refusal_of_quorum() {
+            return (ErrorKind::Refused, format!(". Wrong settings prevent a quorum: {refusal}"));
+        }
+        let last = self.shared.link.last_fault();
+        let recent = last.as_ref().filter(|(time, _)| time.elapsed() <= self.timeout.max(TIMEOUT));
+        let cause = recent.map(|(_, text)| format!(". The last error was from {text}"));
+        (ErrorKind::Timeout, cause.unwrap_or_default())
+    }
+
+    /// Returns the error with one node, if wrong settings keep this node from at least half of its group.
+    fn refusal_of_quorum(&self) -> Option<String> {
+        let (host, group) = (&self.shared.link.host, self.shared.link.group);
+        let statuses = host.directory.hosts(group).into_iter();
+        let statuses = statuses.map(|member| (member, host.transport.status(member)));
+        // A follower does not dial the learners, so their status is unknown.
+        let dialed =
+            Vec::from_iter(statuses.filter(|(_, it)| it.is_reachable.is_some() || it.is_old));
+        let refusing = || dialed.iter().filter(|(_, it)| it.fault == Some(Fault::Settings));
+        let (member, status) =
+            refusing().next().filter(|_| 2 * refusing().count() > dialed.len())?;
+        let node = host.transport.config().names.of(*member);
+        Some(format!("node {node}: {}", status.reason.as_deref()?))
+    }
+}

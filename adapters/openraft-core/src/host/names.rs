@@ -1,0 +1,42 @@
+//! Turns the transport's ids back into those of the application, for logs, errors and metrics.
+
+use crate::wire::id::{NodeId, member_id, to_number};
+use raftwire::MemberId;
+use raftwire::transport::MemberNames;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The texts of the ids that are no numbers. They have their own lock, because the transport asks while the directory is locked.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Names(Arc<Mutex<HashMap<MemberId, String>>>);
+
+/// Keeps the text of one id until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Name(Names, MemberId);
+
+impl Names {
+    fn texts(&self) -> MutexGuard<'_, HashMap<MemberId, String>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn add(&self, member: MemberId, node: &impl NodeId) -> Option<Name> {
+        let text = to_number(node).is_none().then(|| node.to_string())?;
+        self.texts().insert(member, text);
+        Some(Name(self.clone(), member))
+    }
+
+    /// A node that no membership has named yet is shown as a number, also if that is a hash.
+    pub(crate) fn for_transport(&self) -> MemberNames {
+        let names = self.clone();
+        MemberNames::new(move |member| {
+            let text = names.texts().get(&member).cloned();
+            text.unwrap_or_else(|| member_id(member.0).0.to_string())
+        })
+    }
+}
+
+impl Drop for Name {
+    fn drop(&mut self) {
+        self.0.texts().remove(&self.1);
+    }
+}

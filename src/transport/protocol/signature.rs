@@ -1,0 +1,35 @@
+//! What the other member has said about itself in a head, so that a refusal can name both values.
+//!
+//! `settings/own_identity.rs` compares them with the settings.
+
+use super::identity::{CLUSTER_ID, DIALECT, GREETING, SERVER_FROM, SERVER_VERSION};
+use crate::http::Headers;
+use crate::transport::Version;
+use crate::{ClusterId, MemberId};
+use std::str::FromStr;
+
+/// The longest name of a dialect that is shown.
+const DIALECT_BYTES_MAX: usize = 32;
+
+/// The values in the headers of the other member. Nothing here is verified.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Signature {
+    pub(crate) member: Option<MemberId>,
+    pub(crate) cluster: Option<ClusterId>,
+    pub(crate) version: Option<Version>,
+    pub(crate) dialect: Option<String>,
+}
+
+impl Signature {
+    pub(crate) fn of(headers: &Headers) -> Self {
+        fn parse<T: FromStr>(headers: &Headers, name: &str) -> Option<T> {
+            str::from_utf8(headers.get(name)?).ok()?.parse().ok()
+        }
+        Self {
+            member: parse(headers, GREETING).or_else(|| parse(headers, SERVER_FROM)),
+            cluster: parse(headers, CLUSTER_ID),
+            version: parse(headers, SERVER_VERSION),
+            dialect: parse(headers, DIALECT).filter(|it: &String| it.len() <= DIALECT_BYTES_MAX),
+        }
+    }
+}

@@ -1,0 +1,26 @@
+//! The short answer to "how is this peer?". `stats.rs` has the counters behind it.
+
+use super::stats::QueueLevel;
+use crate::error::Fault;
+
+/// Whether a peer is reachable, and how much waits for it. [`Transport::status`](crate::transport::Transport::status) returns it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PeerStatus {
+    /// Whether this member reaches the peer. An ended process shows at once, and a silent one after about 5 s.
+    ///
+    /// `None` means unknown: the member is no peer, or its first dial has not ended.
+    /// A peer on the old network is reachable while its server answers on the shared port. It is unknown if raftwire
+    /// has a separate port, or if the old server stays silent or closes connections without an answer.
+    pub is_reachable: Option<bool>,
+    /// Whether the peer's messages take [the old network](crate::transport::Transport::is_old_peer).
+    pub is_old: bool,
+    /// The messages that wait in raftwire's queues for the peer. The old network's queues are not included.
+    pub waiting: QueueLevel,
+    /// How many messages and calls raftwire has carried to the peer.
+    pub carried: u64,
+    /// Where the cause is, while the peer is unreachable.
+    pub fault: Option<Fault>,
+    /// The last error and the dialed address, while the peer is unreachable.
+    pub reason: Option<String>,
+}
