@@ -61,7 +61,9 @@ impl<C: RaftTypes, S: Snapshots<C>> RaftNetwork<C> for Client<C, S> {
         let ballot = Ballot { vote: vote.clone(), last, flag: false };
         let request = self.target.link.codec.vote_request(MessageType::VOTE, ballot);
         match self.target.ask_for_vote(Some(vote), request, option.soft_ttl()).await {
-            Ok(Ballot { vote, last, flag }) => Ok(VoteResponse::new(vote, last, flag)),
+            Ok(Ballot { vote, last, flag }) => {
+                Ok(VoteResponse { vote, last_log_id: last, vote_granted: flag })
+            }
             Err(fault) => Err(wire::error(RPCTypes::Vote, fault)),
         }
     }

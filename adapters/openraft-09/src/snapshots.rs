@@ -174,7 +174,7 @@ where
             }
             match host.runtime.block_on(taken)? {
                 Some(own) if !is_higher(&own, &vote) => offset = offset.saturating_add(len),
-                refused => return Ok(Box::pin(async { Ok(refused) })),
+                refused => return Ok(Box::pin(async move { Ok(refused) })),
             }
         }
     }
