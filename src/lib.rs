@@ -1,9 +1,41 @@
-//! Raft messages in the exact wire format of etcd's peer transport, without allocating.
+//! A raft transport: the network for openraft, raft-rs or a raft of your own.
+//!
+//! It speaks etcd's peer protocol, and has no raft and no log of its own.
+//!
+//! | you have | start with |
+//! |---|---|
+//! | openraft 0.10 or 0.9 | `Host`, in the crate `raftwire-openraft-010` or `raftwire-openraft-09` |
+//! | raft-rs | `Network`, in the crate `raftwire-raft-rs-any` |
+//! | a raft of your own | `transport::Transport`, with the feature `net` |
+//! | sockets of your own | [`codec::msgappv2::Decoder`], as in [the example below](#the-codec-alone) |
+//!
+//! A `Transport` connects this process to its peers, and passes each received message to your handler:
+//!
+//! ```
+//! # #[cfg(feature = "net")] mod example {
+//! use raftwire::raftpb::Message;
+//! use raftwire::transport::{MessageHandler, Transport, TransportConfig};
+//! use raftwire::{ClusterId, MemberId};
+//! use std::{error::Error, net::TcpListener, sync::Arc};
+//!
+//! async fn run(handler: Arc<impl MessageHandler<Message>>, message: Message) -> Result<(), Box<dyn Error>> {
+//!     let transport = Transport::new(TransportConfig::new(MemberId(1), ClusterId(7)))?;
+//!     transport.start(handler, &tokio::runtime::Handle::current())?;
+//!     transport.serve(TcpListener::bind("10.0.0.1:2380")?)?;
+//!     transport.add_peer(MemberId(2), &["http://10.0.0.2:2380".parse()?])?;
+//!     transport.send(&message)?;
+//!     transport.stop().await;
+//!     Ok(())
+//! }
+//! # }
+//! ```
+//!
+//! # Features
 //!
 //! ```toml
 //! [dependencies]
 //! # No release is on crates.io, so depend on a checkout.
-//! raftwire = { path = "../raftwire", features = ["net", "raft-rs"] }
+//! raftwire = { path = "../raftwire", features = ["net"] }
 //! ```
 //!
 //! | feature | adds |
@@ -20,6 +52,7 @@
 //! | `prometheus` | `transport::Metrics`: etcd's metrics of the peer transport, and more |
 //! | `serde` | statistics in the JSON of etcd's `/v2/stats` |
 //! | `tracing` | log lines for the events of `transport` |
+//! | `log` | the same lines for the crate `log`, if the program has no subscriber of `tracing` |
 //! | `raft-rs` | encoding and decoding of raft-rs's `eraftpb::Message` |
 //! | `etcd-2` | `codec::msgapp`, and its stream in `transport`: for members of etcd 2.0 to 2.2 |
 //! | `prost` | `raftpb::plain`: the messages as prost generates them |
@@ -27,10 +60,7 @@
 //! Only `transport` and `tls` do I/O, read the clock and start threads. The other modules have no
 //! channel, and no lock except in the pools of [`buf`].
 //!
-//! To connect a raft, start with `transport`. To send frames over sockets of your own, start with
-//! [`codec::msgappv2::Decoder`]. The crate has no raft and no log of its own.
-//!
-//! # Example
+//! # The codec alone
 //!
 //! This encodes a message into a write queue, receives the bytes into a pooled block, and decodes
 //! them. The payload of the decoded message is a slice of that block.

@@ -1,5 +1,73 @@
-//! Exchanges raft messages with etcd's members over their peer streams. Needs the feature `net`, and runs on
-//! tokio.
+//! Sends and receives raft messages over the network. Needs the feature `net`, and runs on tokio.
+//!
+//! The entry point is [`Transport`]. It dials peers, accepts their connections and reconnects. With an adapter you do not
+//! create it: `host.transport()` returns it with openraft, and `network.transport()` with raft-rs. For a raft of your own,
+//! start with [the example](#example).
+//!
+//! A *member* is one process with its transport, and a [`MemberId`](crate::MemberId) is its id. The guide calls it a host.
+//! A *peer* is another member, as this one sees it.
+//!
+//! ```
+//! use raftwire::MemberId;
+//! use raftwire::transport::{Transport, TransportMessage};
+//!
+//! /// Whether the peer is reachable, and keeps up with what this member sends.
+//! fn is_healthy<M: TransportMessage>(transport: &Transport<M>, peer: MemberId) -> bool {
+//!     let status = transport.status(peer);
+//!     status.is_reachable == Some(true) && status.waiting.bytes < 16 << 20
+//! }
+//! ```
+//!
+//! # Which names you need
+//!
+//! A name without a link needs the feature in parentheses.
+//!
+//! ## Every user of an adapter
+//!
+//! | to | use |
+//! |---|---|
+//! | start and stop | [`Transport`], [`TransportError`], and [`Driver`] in a program without tokio |
+//! | change a setting | [`TransportConfig`], with [`Timeouts`], [`QueueLimits`] and [`SnapshotLimits`] |
+//! | name an address | [`PeerUrl`], [`UrlError`] |
+//! | use the port of your server | [`Transport::share`], which returns a [`SharedListener`] |
+//! | keep strangers out | `Secret` (`secret`), and [`Cleartext`] during a move to TLS |
+//! | call another member, with raft-rs | [`Transport::call`], [`Call`], [`CallError`], [`CallErrorKind`] |
+//!
+//! ## Operators and tests
+//!
+//! | to | use |
+//! |---|---|
+//! | see whether a peer is reachable, and what waits for it | [`Transport::status`], [`PeerStatus`], [`QueueLevel`] |
+//! | tell whose fault an error is | [`ConnectionError`], [`Fault`] |
+//! | export metrics to Prometheus | `Metrics` (`prometheus`) |
+//! | read all counters | [`Transport::stats`], [`PeerStats`], [`StreamStats`], [`PipelineStats`], [`SnapshotStats`], [`ProbeStats`] |
+//! | break a link, or crash a member | [`Transport::cut_to`], [`Transport::mend_peer`], [`Transport::abort`] |
+//!
+//! ## A raft of your own
+//!
+//! | to | use |
+//! |---|---|
+//! | send messages | [`Transport::send`], [`TransportMessage`], [`SendError`], [`MessageClass`] |
+//! | receive messages and events | [`MessageHandler`], [`Event`], [`StreamKind`], [`Direction`] |
+//! | send and receive snapshots | [`SnapshotBody`], [`SentSnapshot`], [`SnapshotReader`] |
+//! | run many groups on the same connections | [`GroupRouter`], [`Transport::send_in`], [`Burst`] |
+//!
+//! ## Special cases
+//!
+//! | to | use |
+//! |---|---|
+//! | share the port of axum-server, or of your own loop | [`Acceptor`], [`axum_server_acceptor!`] |
+//! | listen with a listener of tokio, or on a Unix socket | [`Listener`] |
+//! | call a member whose id you do not know | [`call_address`] |
+//! | dial in your own way, or in a simulation | [`Dial`], [`DialFuture`], [`ResolveFuture`], [`TcpDial`], [`Socket`], [`BoxSocket`] |
+//! | dial through a proxy | [`Proxies`] |
+//! | tune sockets, pauses between dials, and busy-polling | [`SocketOptions`], [`Redial`], [`Polling`] |
+//! | answer other requests on the transport's port | [`HttpHandler`], [`HttpRequest`], [`HttpResponse`], [`ResponseFuture`] |
+//! | tell why a compressed stream is invalid | [`PackError`] |
+//! | compare versions as etcd does | [`Version`], [`VersionError`] |
+//! | serve etcd's `/v2/stats` | `LeaderStats`, `FollowerStats`, `LatencyStats`, `SendCounts`, `SelfStats`, `LeaderInfo`, `MemberState` (`serde`) |
+//!
+//! # The streams between two members
 //!
 //! ```text
 //!            this member                                        a peer
@@ -12,22 +80,14 @@
 //! all other messages use the `message` stream. While no stream is open, messages are sent as requests, on
 //! connections that this member dials. With groups or raft-rs's dialect, it is enough that one of the two can dial.
 //!
-//! - [`Transport`] sends messages, dials peers, accepts their connections and reconnects.
-//! - [`MessageHandler`] is the trait that you implement to receive messages and [events](Event).
-//! - [`TransportConfig`] contains the settings, with their defaults and reasons.
-//! - [`Transport::call`] sends a request to another member and returns its answer, for example to forward a write.
-//! - [`Transport::share`] uses the port of your own server, such as axum or tonic.
-//! - [`HttpHandler`] answers other requests on the same port, such as `/version` and `/metrics`.
-//! - [`GroupRouter`] and [`Transport::send_in`] let many raft groups share the connections.
-//! - [`Driver`] provides a thread and a runtime, for programs without tokio.
-//!
 //! # What happens to a message
 //!
 //! Each lost message is reported exactly once. If [`send`](Transport::send) cannot queue a message, it returns
 //! a [`SendError`]. If a queued message is lost with its stream, the handler receives [`Event::Lost`]. A written
 //! message may still be lost on the network. Only the missing response of the peer shows that.
 //!
-//! The crates `raftwire-raft-rs` and `raftwire-openraft` connect these two libraries. Any other raft needs to know this:
+//! The adapters `raftwire-openraft-010`, `raftwire-openraft-09` and `raftwire-raft-rs-any` report these outcomes to their
+//! raft. For any other raft, you do that:
 //!
 //! | what happened | tell the raft |
 //! |---|---|

@@ -1,6 +1,7 @@
 //! The network for [openraft] 0.9, on raftwire's transport. It works with all of openraft's features but `singlethreaded`.
 //!
-//! A [`Host`] owns the port and the connections of a process. Each raft group gets a [`Network`] from it:
+//! The entry point is [`Host`], which owns the port and the connections of a process. Each raft group gets a [`Network`]
+//! from it, and passes that to `Raft::new`:
 //!
 //! ```
 //! # #[path = "../tests/openraft_09/store.rs"] mod store;
@@ -29,6 +30,8 @@
 //! # }
 //! ```
 //!
+//! In the repository, `docs/tutorial.md` ports a service step by step, and `docs/embedding.md` is the reference.
+//!
 //! # Types
 //!
 //! | method of the host | commands | ids | nodes |
@@ -45,6 +48,13 @@
 //!
 //! A [`Forwarder`] sends writes to the leader, and makes reads on a follower linearizable. [`Host::call`] makes your own calls.
 //! They all use the port and the TLS of the host. For TLS, see [`Host::bind`] and [`HostConfig`].
+//!
+//! # Health, metrics and tests
+//!
+//! [`Host::transport`] returns the host's [`Transport`](transport::Transport), whose methods take the [`member_of`] a node.
+//! [`status`](transport::Transport::status) tells whether a node is reachable, and how much waits for it.
+//! The feature `prometheus` adds metrics, and the feature `log` passes the log lines to the crate `log`.
+//! A test breaks a link with [`cut_to`](transport::Transport::cut_to), and frees a port with [`Host::abort`].
 //!
 //! # A cluster that runs already
 //!

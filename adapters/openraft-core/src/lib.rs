@@ -1,6 +1,6 @@
 //! What the networks for all releases of openraft share. It depends on no release.
 //!
-//! Applications use `raftwire-openraft`, `raftwire-openraft-010` or `raftwire-openraft-09`, which re-export the items below.
+//! Applications use `raftwire-openraft-010` or `raftwire-openraft-09`, which re-export the items below.
 //!
 //! # Inside
 //!

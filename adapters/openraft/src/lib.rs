@@ -1,8 +1,11 @@
-//! The network for [openraft] 0.10, on raftwire's transport. It needs exactly the release `0.10.0-alpha.37`.
+//! **Deprecated.** The network for [openraft] `0.10.0-alpha.37`, and for no other release.
 //!
-//! For a stable 0.10, take `raftwire-openraft-010`. The nodes of both crates understand each other.
+//! Upgrade to openraft 0.10.2 or later, and take `raftwire-openraft-010`. The nodes of both crates understand each other.
+//! This crate keeps working. It lacks `with_old`, `with_snapshots`, an own `Entry`, and the features `secret`, `axum`,
+//! `prometheus` and `log`.
 //!
-//! A [`Host`] owns the port and the connections of a process. Each raft group gets a [`Network`] from it:
+//! The entry point is [`Host`], which owns the port and the connections of a process. Each raft group gets a [`Network`]
+//! from it, and passes that to `Raft::new`:
 //!
 //! ```
 //! # extern crate raftwire_openraft as raftwire_openraft_010;
@@ -67,7 +70,7 @@
 //! # Timeouts
 //!
 //! Appends and snapshots have no fixed deadline. They fail when nothing moves. Heartbeats, votes and transfers keep openraft's
-//! timeouts.
+//! timeouts. So `heartbeat_interval` must be longer than a round trip.
 //!
 //! A node may take any time to install a snapshot. [`Timeouts::snapshot`](transport::Timeouts::snapshot) names the exceptions.
 

@@ -1,6 +1,7 @@
 //! The network for any build of raft-rs 0.7: with either codec, from git, or as a fork under another name.
 //!
-//! This crate depends on no raft and on no protobuf library. [`declare_raft!`] takes the crate that you have.
+//! The entry point is [`Network::start`]. The network sends the messages of each `Ready`, and passes what arrives to you as
+//! [`Input`]s. This crate depends on no raft and on no protobuf library, so [`declare_raft!`] first names the crate that you have.
 //!
 //! ```
 //! use raft::{RawNode, storage::MemStorage};
@@ -33,6 +34,15 @@
 //! ```
 //!
 //! All builds write the same bytes as `raftwire-raft-rs`, so their nodes can be in one cluster.
+//!
+//! In the repository, `docs/tutorial-raft-rs.md` ports a service step by step, and `docs/embedding.md` is the reference.
+//!
+//! # Health, metrics and tests
+//!
+//! [`Network::transport`] returns the [`Transport`](transport::Transport). Its [`status`](transport::Transport::status) tells
+//! whether a peer is reachable, and how much waits for it. **The log says why a connection fails only with the feature
+//! `tracing` or `log`.** The feature `prometheus` adds metrics.
+//! A test breaks a link with [`cut_to`](transport::Transport::cut_to), and frees a port with [`abort`](transport::Transport::abort).
 //!
 //! # Costs
 //!

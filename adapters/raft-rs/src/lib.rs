@@ -1,7 +1,10 @@
-//! The network for [raft-rs](raft), on raftwire's transport.
+//! A smaller network for [raft-rs](raft) 0.7 with `protobuf-codec`. **New programs should take [`raftwire_raft_rs_any`].**
 //!
-//! This crate is for raft 0.7 with `protobuf-codec`, and allocates nothing for an append. [`raftwire_raft_rs_any`] also
-//! takes prost and forks, an old network, and replicas with ids of their own.
+//! That crate writes the same bytes. It also takes prost and forks, an old network, and replicas with ids of their own, and
+//! it holds proposals while the leader is silent. This crate only saves the receiver one allocation for each append.
+//!
+//! The entry point is [`config`], from which you create a [`Transport`]. For many groups, give a
+//! [`GroupRouter`](raftwire::transport::GroupRouter) an [`Inbox`] for each group, as `examples/guide.rs` does.
 //!
 //! | call | what it does |
 //! |---|---|

@@ -240,6 +240,9 @@ pub struct SocketOptions {
     /// `SO_SNDBUF`, in bytes. By default the system chooses the size. Linux adapts it to the load.
     pub send_bytes: Option<usize>,
     /// `SO_RCVBUF`, in bytes. By default the system chooses the size.
+    ///
+    /// Without a fixed size, the transport asks Linux to buffer 6 MiB of unread appends for each peer. Linux may hold twice
+    /// that or more, up to `tcp_rmem`. This memory does not count against the pool.
     pub receive_bytes: Option<usize>,
 }
 

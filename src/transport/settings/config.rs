@@ -61,6 +61,9 @@ pub struct TransportConfig {
     /// This takes effect only between two members that both have the setting. Each incoming stream then takes 1 MiB of the
     /// budget of `pool`. Calls, and snapshots in one request, are not compressed.
     ///
+    /// Each compressed request takes 1 MiB of the budget too. Requests from other addresses than those of peers, such as
+    /// that of a proxy, have a separate budget, which is an eighth of that of `pool`.
+    ///
     /// Compression needs up to 2 MiB of memory for each outgoing stream, and for each connection that posts messages.
     /// The statistics of streams count compressed bytes. For snapshots, the statistics and the rate limit count uncompressed bytes.
     #[cfg(feature = "compression")]

@@ -36,6 +36,7 @@ type Accepted = (TcpStream, SocketAddr);
 /// The listener accepts ahead of the application, so that peers can pass the clients that wait. It uses about an eighth of the
 /// files that the process may open, and only two if three quarters are open. Further clients and peers wait in the system's
 /// queue, as with a plain listener. If 4096 accepted sockets wait for the application, further ones are closed.
+/// While the listener has no room for more, a silent connection goes to the application after 100 ms.
 ///
 /// Dropping this closes the port. The open connections of peers go on until the transport stops. So raft still commits
 /// during a graceful shutdown. A snapshot or a first call to this member needs a new connection, and fails.
