@@ -63,24 +63,33 @@ pub(in crate::fuzzing) fn chunked(choices: &mut Choices<'_>, payload: &[u8]) -> 
     chunks(choices, payload).concat()
 }
 
-/// Returns `payload` as a chunked body that may have a flaw, and the borders of its size lines, data and line ends.
+/// Returns `payload` as a chunked body that may have a flaw, and perhaps the sizes of its first reads.
+///
+/// Each read is one chunk, or the reads end near the size lines and the ends of chunks.
 #[cfg(feature = "net")]
-pub(in crate::fuzzing) fn chunked_with_borders(
+pub(in crate::fuzzing) fn chunked_in_reads(
     choices: &mut Choices<'_>,
     payload: &[u8],
-) -> (Vec<u8>, Vec<usize>) {
+) -> (Vec<u8>, Option<Vec<usize>>) {
+    use crate::fuzzing::session::{ends_near, sizes_between};
     let mut pieces = chunks(choices, payload);
     if choices.one_in(3) {
         add_flaw(choices, &mut pieces);
     }
-    let (mut body, mut borders) = (Vec::new(), Vec::new());
+    let (mut body, mut borders, mut chunk_ends) = (Vec::new(), Vec::new(), Vec::new());
     for piece in pieces {
         let line_bytes = piece.iter().position(|byte| *byte == b'\n').map_or(0, |at| at + 1);
         let ends = [line_bytes, piece.len().saturating_sub("\r\n".len()), piece.len()];
         borders.extend(ends.map(|end| body.len() + end));
         body.extend(piece);
+        chunk_ends.push(body.len());
     }
-    (body, borders)
+    let ends = match choices.below(3) {
+        0 => None,
+        1 => Some(ends_near(choices, &borders)),
+        _ => Some(chunk_ends),
+    };
+    (body, ends.map(sizes_between))
 }
 
 /// Returns a raw input for the target `http_body`.

@@ -27,7 +27,7 @@ use crate::fuzzing::compare::assert_same;
 use crate::fuzzing::env::Env;
 use crate::fuzzing::http::naive::{self, Decoded};
 use crate::fuzzing::input::Input;
-use crate::fuzzing::session::{Arrival, Check, Format, Session, ends_near, sizes_between};
+use crate::fuzzing::session::{Arrival, Check, Format, Session};
 use crate::fuzzing::{Choices, decode, groups, http};
 use crate::http::{BodyError, BodyErrorKind, HeadLimits, ResponseHead};
 use crate::raftpb::{Message, MessageType, RaftMessage};
@@ -142,10 +142,8 @@ impl Case {
         let mode = choices.pick(&[Mode::Strict, Mode::AsEtcd]);
         let (framing, body) = match choices.below(8) {
             0..6 => {
-                let (body, borders) = http::session::chunked_with_borders(choices, payload);
-                if choices.one_in(2) {
-                    sizes = sizes_between(ends_near(choices, &borders));
-                }
+                let (body, own_sizes) = http::session::chunked_in_reads(choices, payload);
+                sizes = own_sizes.unwrap_or(sizes);
                 (Framing::Chunked, body)
             }
             6 => (Framing::UntilClose, payload.clone()),
