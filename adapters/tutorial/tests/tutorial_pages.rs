@@ -1,0 +1,130 @@
+//! Compares the code of both pages with the source, and runs the commands that they show.
+
+use raftwire_testkit::port::ReservedPort;
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+use std::process::{Child, Command};
+use std::time::{Duration, Instant};
+
+#[test]
+fn the_code_of_the_pages_is_that_of_the_programs() {
+    let without_indents = |text: &str| Vec::from_iter(text.lines().map(str::trim)).join("\n");
+    for (page, folder) in [("tutorial.md", "src/openraft"), ("tutorial-raft-rs.md", "src/raft_rs")]
+    {
+        let files = fs::read_dir(folder).unwrap().map(|it| it.unwrap().path());
+        let files = files.chain(["src/cli.rs".into()]);
+        let source = without_indents(&String::from_iter(files.flat_map(fs::read_to_string)));
+        for block in blocks(page, "rust") {
+            assert!(source.contains(&without_indents(&block)), "{folder} lacks:\n{block}");
+        }
+    }
+}
+
+#[test]
+fn the_commands_for_openraft_print_what_the_page_shows() {
+    Shell::new(env!("CARGO_BIN_EXE_register-openraft")).follow("tutorial.md");
+}
+
+#[test]
+fn the_commands_for_raft_rs_print_what_the_page_shows() {
+    Shell::new(env!("CARGO_BIN_EXE_register-raft-rs")).follow("tutorial-raft-rs.md");
+}
+
+fn blocks(page: &str, language: &str) -> Vec<String> {
+    let text = fs::read_to_string(Path::new("../../docs").join(page)).unwrap();
+    let start = format!("```{language}\n");
+    let blocks = text.split(&start).skip(1).map(|it| it.split("```").next().unwrap().to_owned());
+    let blocks = Vec::from_iter(blocks);
+    assert!(blocks.len() >= 5, "{page} has too few blocks of {language}");
+    blocks
+}
+
+/// Whether `text` is `shown`, in which `...` stands for any text.
+fn fits(shown: &str, text: &str) -> bool {
+    let Some((head, tail)) = shown.split_once("...") else { return shown == text };
+    let Some(rest) = text.strip_prefix(head) else { return false };
+    (0..=rest.len()).filter_map(|at| rest.get(at..)).any(|rest| fits(tail, rest))
+}
+
+/// The reader's terminal, with other ports.
+struct Shell {
+    program: &'static str,
+    nodes: BTreeMap<String, Child>,
+    ports: [ReservedPort; 6],
+    folder: tempfile::TempDir,
+    exports: String,
+}
+
+impl Shell {
+    fn new(program: &'static str) -> Self {
+        let (folder, ports) = (tempfile::tempdir().unwrap(), Default::default());
+        Self { program, nodes: BTreeMap::new(), ports, folder, exports: String::new() }
+    }
+
+    fn follow(&mut self, page: &str) {
+        let session = format!("\n{}", blocks(page, "console").concat());
+        for exchange in session.split("\n$ ").skip(1) {
+            let (line, shown) = exchange.split_once('\n').unwrap_or((exchange, ""));
+            self.run(line, shown.trim());
+        }
+    }
+
+    fn run(&mut self, line: &str, shown: &str) {
+        if line.starts_with("export ") {
+            // Each command has its own shell, so the random value is drawn here.
+            let echo = format!("{line}; echo export REGISTER_SECRET=$REGISTER_SECRET");
+            self.exports = String::from_utf8(self.command(&echo).output().unwrap().stdout).unwrap();
+        } else if let Some(line) = line.strip_suffix(" &") {
+            let id = line.split_once("serve ").unwrap().1[..1].to_owned();
+            assert!(!self.nodes.contains_key(&id), "node {id} runs already");
+            self.nodes.insert(id, self.command(&format!("exec env {line}")).spawn().unwrap());
+        } else if let Some(ids) = line.strip_prefix("register stop ") {
+            for id in ids.split(' ') {
+                // A node that has just started may not listen yet.
+                self.expect(&format!("register status {id}"), "node ...");
+                self.expect(&format!("register stop {id}"), "");
+                assert!(self.nodes.remove(id).unwrap().wait().unwrap().success());
+            }
+        } else {
+            self.expect(line, shown);
+        }
+    }
+
+    /// Repeats a command until it succeeds and prints what the page shows.
+    fn expect(&self, line: &str, shown: &str) {
+        let start = Instant::now();
+        loop {
+            let output = self.command(line).output().unwrap();
+            let mut text = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+            for (port, usual) in self.ports.iter().zip([7001, 7002, 7003, 8001, 8002, 8003]) {
+                text = text.replace(&port.address().to_string(), &format!("127.0.0.1:{usual}"));
+            }
+            if output.status.success() && fits(shown, &text) {
+                return println!("$ {line}   # {:.1?}\n{text}", start.elapsed());
+            }
+            let is_in_time = start.elapsed() < Duration::from_secs(40);
+            let errors = String::from_utf8_lossy(&output.stderr);
+            assert!(is_in_time, "`{line}` printed\n{text}{errors}\nbut the page shows\n{shown}");
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let ports = Vec::from_iter(self.ports.iter().map(|it| it.address().port().to_string()));
+        let (own, raft) = (ports[..3].join(","), ports[3..].join(","));
+        let program = format!("\"$0\" --ports {own} --raft-ports {raft} ");
+        let script = format!("{}{}", self.exports, line.replace("register ", &program));
+        let mut command = Command::new("sh");
+        command.args(["-c", &script, self.program]).current_dir(&self.folder);
+        command
+    }
+}
+
+impl Drop for Shell {
+    fn drop(&mut self) {
+        for node in self.nodes.values_mut() {
+            let _ = node.kill().and_then(|()| node.wait());
+        }
+    }
+}
