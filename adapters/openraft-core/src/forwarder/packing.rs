@@ -36,6 +36,8 @@ const PACKED_BYTES_MAX: usize = PACK_BYTES_MAX / 8;
 /// ```
 ///
 /// Then pass it to `Forwarder::set_packing`.
+///
+/// Apply a pack as one step. A snapshot that has the entry's log id but only some of its commands loses the others.
 pub struct Packing<C, T> {
     pack: fn(Vec<C>) -> C,
     unpack: fn(T, usize) -> Vec<T>,
