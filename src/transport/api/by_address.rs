@@ -6,6 +6,8 @@ use crate::MemberId;
 use crate::raftpb::Message;
 use crate::transport::net::client::HttpClient;
 use crate::transport::peer::Peer;
+use crate::transport::peer::contact::circumstances;
+use crate::transport::report::call_error::Texts;
 use crate::transport::report::call_error::{CallError, CallErrorKind};
 use crate::transport::{
     ConnectionError, PeerUrl, Purpose, Transport, TransportConfig, TransportError,
@@ -40,13 +42,20 @@ pub async fn call_address(
     config.id = MemberId(RandomState::new().hash_one(()) | 1 << 63);
     config.urls.clear();
     let start = Instant::now();
-    let reached = time::timeout(timeout, reach(config, url)).await;
+    let urls = std::slice::from_ref(url);
+    let unknown = Peer::new(MemberId(0), urls, &config, Arc::default());
+    let reached = time::timeout(timeout, reach(config.clone(), &unknown, url)).await;
     match reached.unwrap_or(Err(CallErrorKind::Timeout(timeout))) {
         Ok((transport, peer)) => {
             transport.call(peer, name, request, timeout.saturating_sub(start.elapsed())).await
         }
         Err(kind) => {
-            let texts = Box::new([format!("at {url}"), String::new()]);
+            let difference = match &kind {
+                CallErrorKind::Connection(error) => unknown.difference(error, &config),
+                _ => None,
+            };
+            let circumstances = circumstances(urls, difference.as_deref());
+            let texts = Box::new(Texts { peer: "0".to_owned(), circumstances });
             Err(CallError {
                 peer: MemberId(0),
                 kind,
@@ -61,6 +70,7 @@ pub async fn call_address(
 /// Starts a transport, and adds the member at `url` as its remote.
 async fn reach(
     config: TransportConfig,
+    unknown: &Peer,
     url: &PeerUrl,
 ) -> Result<(Transport<Message>, MemberId), CallErrorKind> {
     let failed = |error: TransportError| ConnectionError::Dial(error.into());
@@ -68,8 +78,7 @@ async fn reach(
     let transport = Transport::new(config).map_err(failed)?;
     transport.start(Arc::new(|_, _: Message| {}), &Handle::current()).map_err(failed)?;
     let (context, _) = transport.tasks.running().map_err(failed)?;
-    let unknown = Peer::new(MemberId(0), urls, &context.config, Arc::default());
-    let mut client = HttpClient::connect(Purpose::Upgrade, &context, &unknown, url).await?;
+    let mut client = HttpClient::connect(Purpose::Upgrade, &context, unknown, url).await?;
     let member = client.greet(&context, url, None).await?.member;
     let member = member.ok_or(CallErrorKind::Unsupported)?;
     transport.add_remote(member, urls).map_err(failed)?;

@@ -14,7 +14,7 @@ use crate::transport::net::client::HttpClient;
 use crate::transport::peer::Peer;
 use crate::transport::protocol::identity::Process;
 use crate::transport::protocol::request::{calls_request, check_calls_response};
-use crate::transport::report::call_error::{CallError, CallErrorKind, NAME_BYTES_MAX};
+use crate::transport::report::call_error::{CallError, CallErrorKind, NAME_BYTES_MAX, Texts};
 use crate::transport::{ConnectionError, PeerUrl, Purpose, Transport, TransportMessage};
 use crate::{GroupId, MemberId};
 use bytes::Bytes;
@@ -117,7 +117,7 @@ impl<M: TransportMessage> Transport<M> {
                 CallErrorKind::Connection(error) => self.circumstances(peer, error),
                 _ => String::new(),
             };
-            let texts = Box::new([self.config.names.of(peer), circumstances]);
+            let texts = Box::new(Texts { peer: self.config.names.of(peer), circumstances });
             CallError { peer, kind, may_have_run, name: name.into(), texts }
         })
     }

@@ -4,7 +4,7 @@
 
 use crate::MemberId;
 use crate::error::EncodeErrorKind::{Entries, Limit};
-use crate::transport::peer::status::circumstances;
+use crate::transport::peer::contact::circumstances;
 use crate::transport::{ConnectionError, QueueLimits, SendError, SnapshotLimits, Transport};
 
 impl<M> Transport<M> {
@@ -34,10 +34,9 @@ impl<M> Transport<M> {
     #[doc(hidden)]
     #[must_use]
     pub fn circumstances(&self, peer: MemberId, error: &ConnectionError) -> String {
-        let Some(peer) = self.peers.receiver(peer) else { return String::new() };
-        let difference = peer.difference(error, &self.config);
-        // A failure has switched to the next address.
-        let url = peer.contact().urls().pop();
-        circumstances(url.as_ref(), difference.as_deref())
+        let peer = self.peers.receiver(peer).filter(|_| error.fault().is_some());
+        let Some(peer) = peer else { return String::new() };
+        let urls = peer.contact().urls();
+        circumstances(&urls, peer.difference(error, &self.config).as_deref())
     }
 }

@@ -411,6 +411,7 @@ impl<M: TransportMessage> Transport<M> {
     ///
     /// The ports of [`serve`](Self::serve) and [`listen`](Self::listen) are free when this returns. Queued messages are lost.
     /// The connections close when the runtime runs next, and the handler may still get events until then.
+    /// A later [`stop`](Self::stop) does not wait for that.
     pub fn abort(&self) {
         drop(self.close(Close::AtOnce));
     }

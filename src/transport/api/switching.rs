@@ -43,7 +43,7 @@ impl<M> Transport<M> {
     #[must_use]
     pub fn is_presumed_old(&self, peer: MemberId) -> Option<bool> {
         let peer = self.peers.receiver(peer).filter(|_| self.peers.detection.is_on())?;
-        // raftwire then gets the messages, and drops them.
+        // During a cut, the adapter must give its messages to this transport, which drops them.
         if peer.is_cut() { Some(false) } else { peer.contact().is_presumed_old() }
     }
 

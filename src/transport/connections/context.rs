@@ -10,7 +10,6 @@ use crate::transport::calls::{Handlers, Room};
 use crate::transport::peer::Peer;
 use crate::transport::peer::contact::{Reporter, Role};
 use crate::transport::peer::peers::Peers;
-use crate::transport::peer::status::circumstances;
 use crate::transport::protocol::identity::Identity;
 use crate::transport::report::drops::DropReason;
 use crate::transport::report::event::{Facts, Loudness};
@@ -173,8 +172,7 @@ impl<M: 'static> TaskContext<M> {
         let mut contact = peer.contact();
         let report = contact.report(reporter, url, error, Instant::now());
         if let Reporter::Stream(_) = reporter {
-            let text = format!("{error}{}", circumstances(url, difference.as_deref()));
-            contact.last_failure = Some((error.fault(), text));
+            contact.failed(url, error, difference.as_deref());
         }
         drop(contact);
         // A failure is expected while the peer starts. If it lasts longer, it still gets a warning.

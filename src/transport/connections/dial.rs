@@ -48,19 +48,19 @@ impl HttpClient {
         // A greeting speaks only for its own connection, so a proxy must open a tunnel.
         let connect = || Self::connect(Purpose::Upgrade, context, peer, url);
         let detection = &context.peers.detection;
-        let record = |finding, old_server_answers| {
+        let record = |finding, error: Option<&ConnectionError>| {
             if detection.is_on() {
                 let mut contact = peer.contact();
                 contact.judge(finding, Instant::now());
-                contact.old_server_answers = old_server_answers;
+                let has_answered = error.and_then(|it| finding.has_old_server_answered(it));
+                contact.dialed_old(url, has_answered);
+                if let (Some(error), Some(false)) = (error, has_answered) {
+                    contact.failed(Some(url), error, None);
+                }
             }
         };
-        let not_connected = |error: &_| {
-            // Only a server that answers is found without a port of our own. An old node always refuses that port.
-            let finding = Finding::of_connecting(error, detection.has_own_port());
-            let has_answered = Finding::of_connecting(error, false) == Finding::Other;
-            record(finding, (has_answered || finding != Finding::Other).then_some(has_answered));
-        };
+        let not_connected =
+            |it: &_| record(Finding::of_connecting(it, detection.has_own_port()), Some(it));
         let mut connecting = pin!(connect());
         let connected = match timeout(VERDICT_WAIT_MAX, &mut connecting).await {
             Ok(connected) => connected,
@@ -73,9 +73,8 @@ impl HttpClient {
         };
         let mut client = connected.inspect_err(not_connected)?;
         let is_reusable = client.introduce(context, peer.id, url).await;
-        let has_answered = matches!(is_reusable, Err(ConnectionError::NotRaftwire));
-        let finding = Finding::of_greeting(is_reusable.as_ref().err(), url.is_tls());
-        record(finding, has_answered.then_some(true));
+        let error = is_reusable.as_ref().err();
+        record(Finding::of_greeting(error, url.is_tls()), error);
         if let Err(ConnectionError::MemberMismatch | ConnectionError::ClusterMismatch) = is_reusable
         {
             client.shun_address(true);

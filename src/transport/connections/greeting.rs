@@ -74,7 +74,9 @@ impl HttpClient {
             };
             let verdict = match self.greet(context, url, Some(&proof.authorization)).await {
                 // The challenge came from raftwire, so the peer is not old.
-                Err(ConnectionError::NotRaftwire) => Err(ConnectionError::UnexpectedBytes),
+                Err(ConnectionError::NotRaftwire | ConnectionError::Status(..)) => {
+                    Err(ConnectionError::UnexpectedBytes)
+                }
                 other => other,
             }?;
             if let Some(session) = proof.confirm(&verdict.head.headers) {
@@ -107,6 +109,10 @@ impl HttpClient {
             Some(cluster) if cluster == context.identity.cluster_text.as_bytes() => {}
             Some(_) => return Err(ConnectionError::ClusterMismatch),
             None if check_probe_response(head.status, &text).is_ok() => {}
+            // A proxy answers so while the server behind it is down.
+            None if (502..=504).contains(&head.status) => {
+                return Err(ConnectionError::status(head.status, &text));
+            }
             None => return Err(ConnectionError::NotRaftwire),
         }
         let member =

@@ -129,7 +129,7 @@ impl HttpClient {
             && (head.status == 412 || head.headers.get(GREETING).is_some())
         {
             *signature.lock().unwrap_or_else(PoisonError::into_inner) =
-                Signature::of(&head.headers);
+                Signature::of_response(&head.headers);
         }
         // The name may have an address of another member or cluster.
         if parsed.as_ref().is_some_and(|(head, _)| head.status == 412) {

@@ -9,7 +9,7 @@ pub(crate) mod detection;
 pub(crate) mod peers;
 mod repeats;
 pub(crate) mod snapshot_places;
-pub(crate) mod status;
+mod status;
 pub(crate) mod watch;
 
 use crate::raftpb::RaftMessage;

@@ -2,7 +2,7 @@
 
 use super::Peer;
 use crate::transport::send::SendQueue;
-use crate::transport::{ConnectionError, PeerStatus, PeerUrl, QueueLevel, TransportConfig};
+use crate::transport::{ConnectionError, PeerStatus, QueueLevel, TransportConfig};
 use std::ops::Add;
 use std::sync::PoisonError;
 
@@ -11,7 +11,7 @@ impl Peer {
         let waiting = self.queues().map(SendQueue::level).fold(QueueLevel::default(), Add::add);
         let (carried, contact) = (self.accepted(), self.contact());
         let is_reachable = if self.is_cut() { Some(false) } else { contact.is_reachable() };
-        let (fault, reason) = match &contact.last_failure {
+        let (fault, reason) = match contact.failure() {
             _ if self.is_cut() => (None, Some(ConnectionError::Cut.to_string())),
             Some((fault, text)) if is_reachable == Some(false) => (*fault, Some(text.clone())),
             _ => (None, None),
@@ -28,14 +28,5 @@ impl Peer {
     ) -> Option<String> {
         let signature = self.signature.lock().unwrap_or_else(PoisonError::into_inner).clone();
         signature.difference(error, Some(self.id), config)
-    }
-}
-
-/// Returns the text that follows an error: the dialed address, and the difference.
-pub(crate) fn circumstances(url: Option<&PeerUrl>, difference: Option<&str>) -> String {
-    match (url, difference) {
-        (Some(url), Some(difference)) => format!(" (dialed {url}: {difference})"),
-        (Some(url), None) => format!(" (dialed {url})"),
-        (None, _) => String::new(),
     }
 }

@@ -14,6 +14,7 @@ pub(crate) mod response;
 pub(crate) mod secret;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub(crate) mod signature;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub(crate) mod snapshot_part;
 pub(crate) mod stream_codec;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]

@@ -21,12 +21,20 @@ pub(crate) struct Signature {
 }
 
 impl Signature {
-    pub(crate) fn of(headers: &Headers) -> Self {
+    pub(crate) fn of_request(headers: &Headers) -> Self {
+        Self::of(headers, SERVER_FROM)
+    }
+
+    pub(crate) fn of_response(headers: &Headers) -> Self {
+        Self::of(headers, GREETING)
+    }
+
+    fn of(headers: &Headers, member_header: &str) -> Self {
         fn parse<T: FromStr>(headers: &Headers, name: &str) -> Option<T> {
             str::from_utf8(headers.get(name)?).ok()?.parse().ok()
         }
         Self {
-            member: parse(headers, GREETING).or_else(|| parse(headers, SERVER_FROM)),
+            member: parse(headers, member_header),
             cluster: parse(headers, CLUSTER_ID),
             version: parse(headers, SERVER_VERSION),
             dialect: parse(headers, DIALECT).filter(|it: &String| it.len() <= DIALECT_BYTES_MAX),

@@ -22,8 +22,24 @@ pub struct CallError {
     /// If this is false, the request has not reached the handler and never will. So it is safe to repeat the call.
     pub may_have_run: bool,
     pub(crate) name: Box<str>,
-    /// The application's id of the peer, and the text that follows that of `kind`.
-    pub(crate) texts: Box<[String; 2]>,
+    pub(crate) texts: Box<Texts>,
+}
+
+/// The parts of a call error's text that only the transport knows.
+#[derive(Clone, Debug)]
+pub(crate) struct Texts {
+    /// The application's id of the peer.
+    pub(crate) peer: String,
+    pub(crate) circumstances: String,
+}
+
+impl CallError {
+    /// Returns the text that follows that of `kind`: the dialed address, and both values of what differs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn circumstances(&self) -> &str {
+        &self.texts.circumstances
+    }
 }
 
 /// What went wrong in a call.
@@ -75,7 +91,7 @@ impl From<ConnectionError> for CallErrorKind {
 
 impl fmt::Display for CallError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [peer, circumstances] = &*self.texts;
+        let Texts { peer, circumstances } = &*self.texts;
         write!(f, "call {:?} to member {peer} failed: {}{circumstances}", self.name, self.kind)
     }
 }

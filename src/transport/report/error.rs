@@ -183,6 +183,7 @@ impl ConnectionError {
     /// Returns where the cause is. [`Fault::is_transient`] tells whether another attempt can help.
     ///
     /// Returns `None` if nothing has failed, for example because a newer connection has replaced this one.
+    /// Unlike [`DecodeError::fault`], this blames the settings for an exceeded limit, and the network for a truncated frame.
     #[must_use]
     pub fn fault(&self) -> Option<Fault> {
         use io::ErrorKind::{InvalidData, InvalidInput, Unsupported};

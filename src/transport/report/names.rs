@@ -2,16 +2,19 @@
 
 use crate::MemberId;
 use std::fmt;
+use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
 /// Returns the text of a member's id. By default that is hex, as in etcd.
 #[doc(hidden)]
 #[derive(Clone, Default)]
-pub struct MemberNames(Option<Arc<dyn Fn(MemberId) -> String + Send + Sync>>);
+pub struct MemberNames(Option<Arc<Name>>);
+
+type Name = dyn Fn(MemberId) -> String + Send + Sync + RefUnwindSafe;
 
 impl MemberNames {
     /// `name` must not call the transport, which may hold one of its locks.
-    pub fn new(name: impl Fn(MemberId) -> String + Send + Sync + 'static) -> Self {
+    pub fn new(name: impl Fn(MemberId) -> String + Send + Sync + RefUnwindSafe + 'static) -> Self {
         Self(Some(Arc::new(name)))
     }
 

@@ -7,11 +7,13 @@ use crate::error::Fault;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PeerStatus {
-    /// Whether this member reaches the peer. An ended process shows at once, and a silent one after about 5 s.
+    /// Whether this member reaches the peer. An ended process usually shows at once, and a silent one after about 5 s.
     ///
     /// `None` means unknown: the member is no peer, or its first dial has not ended.
-    /// A peer on the old network is reachable while its server answers on the shared port. It is unknown if raftwire
-    /// has a separate port, or if the old server stays silent or closes connections without an answer.
+    ///
+    /// A peer on the old network is reachable while its server answers on the shared port. A dial cannot tell if raftwire has a
+    /// separate port, or if the old server gives no answer. The value is then `None`, or `Some(false)` if the peer has had
+    /// streams with this transport. So a peer that has gone back to such an old network looks unreachable.
     pub is_reachable: Option<bool>,
     /// Whether the peer's messages take [the old network](crate::transport::Transport::is_old_peer).
     pub is_old: bool,

@@ -184,7 +184,8 @@ impl<R: Release> Target<R> {
         if let Fault::Refused(reason) = fault
             && self.refusals.allows()
         {
-            tracing::warn!(group = self.link.group.0, reason, "cannot replicate to a node");
+            let peer = self.link.host.transport.config().names.of(self.member);
+            tracing::warn!(group = self.link.group.0, %peer, reason, "cannot replicate to a node");
         }
     }
 

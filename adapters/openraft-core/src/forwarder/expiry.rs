@@ -1,6 +1,6 @@
 //! The error of a request whose time has run out, with the likely cause.
 
-use super::{Forwarder, TIMEOUT};
+use super::{Forwarder, TIMEOUT, lock};
 use crate::error::{Error, ErrorKind};
 use crate::wire::release::Release;
 use raftwire::error::Fault;
@@ -29,18 +29,13 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
         (ErrorKind::Timeout, cause.unwrap_or_default())
     }
 
-    /// Returns the error with one node, if wrong settings keep this node from at least half of its group.
+    /// Returns the error with one voter, if wrong settings keep this node from at least half of the voters.
     fn refusal_of_quorum(&self) -> Option<String> {
-        let (host, group) = (&self.shared.link.host, self.shared.link.group);
-        let statuses = host.directory.hosts(group).into_iter();
-        let statuses = statuses.map(|member| (member, host.transport.status(member)));
-        // A follower does not dial the learners, so their status is unknown.
-        let dialed =
-            Vec::from_iter(statuses.filter(|(_, it)| it.is_reachable.is_some() || it.is_old));
-        let refusing = || dialed.iter().filter(|(_, it)| it.fault == Some(Fault::Settings));
-        let (member, status) =
-            refusing().next().filter(|_| 2 * refusing().count() > dialed.len())?;
-        let node = host.transport.config().names.of(*member);
-        Some(format!("node {node}: {}", status.reason.as_deref()?))
+        let (transport, voters) =
+            (&self.shared.link.host.transport, lock(&self.shared.link.voters).clone());
+        let statuses = voters.iter().map(|host| (*host, transport.status(*host)));
+        let refusing = Vec::from_iter(statuses.filter(|(_, it)| it.fault == Some(Fault::Settings)));
+        let (host, status) = refusing.first().filter(|_| 2 * refusing.len() >= voters.len())?;
+        Some(format!("node {}: {}", transport.config().names.of(*host), status.reason.as_deref()?))
     }
 }

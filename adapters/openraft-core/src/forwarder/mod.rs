@@ -420,9 +420,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
             NameTooLong | RequestTooLarge { .. } | Stopped | Unsupported => {
                 Failure::Final(failed(&error.kind, false))
             }
-            _ => Failure::Passing(
-                failed(&error.kind, false).followed_by(&host.circumstances(&error)),
-            ),
+            _ => Failure::Passing(failed(&error.kind, false).followed_by(error.circumstances())),
         })?;
         let unreadable = |it| Failure::Final(Error::new(ErrorKind::Failed, leader, it, is_write));
         match Answer::read(answer).map_err(unreadable)? {

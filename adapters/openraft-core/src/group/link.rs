@@ -59,6 +59,8 @@ pub struct Link<R: Release> {
     snapshot_answer: Mutex<Option<(Caller, Message)>>,
     /// The log id of the last membership. `None` before the first one.
     pub(super) membership: Mutex<Option<Option<R::LogId>>>,
+    /// The hosts of the voters in the last membership.
+    pub(crate) voters: Mutex<Vec<MemberId>>,
     /// The last leader that raft has accepted.
     leader: AtomicU64,
     new_leader: Notify,
@@ -84,6 +86,7 @@ impl<R: Release> Link<R> {
             has_lost_answers: AtomicBool::new(false),
             snapshot_answer: Mutex::default(),
             membership: Mutex::default(),
+            voters: Mutex::default(),
             leader: AtomicU64::new(0),
             new_leader: Notify::new(),
             last_fault: Mutex::default(),

@@ -1,6 +1,7 @@
 //! The settings of a host.
 
 use super::directory;
+use super::names::Names;
 use crate::error::ErrorKind;
 use crate::wire::id::member_of;
 use raftwire::transport::{Cleartext, PeerUrl, TransportConfig};
@@ -93,6 +94,7 @@ impl HostConfig {
     ) -> Result<(TransportConfig, PeerUrl), (ErrorKind, String)> {
         let mut config = self.transport.clone();
         adjust(&mut config);
+        config.names = Names::default().for_transport();
         let has_tls = self.has_tls().map_err(|it| (ErrorKind::Config, it))?;
         Ok((config, directory::parse(address, has_tls).map_err(|it| (ErrorKind::Address, it))?))
     }

@@ -7,7 +7,7 @@ use raftwire::raftpb::Message;
 use raftwire::transport::{PeerUrl, Transport, TransportError};
 use raftwire::{GroupId, MemberId};
 use std::any::Any;
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// How many addresses of one node are tried while groups disagree on it.
@@ -288,13 +288,6 @@ impl Directory {
     /// Returns why the address of a node cannot be used.
     pub(crate) fn fault(&self, member: MemberId) -> Option<String> {
         self.nodes().get(&member)?.fault.clone().map(String::from)
-    }
-
-    /// Returns the other hosts in the membership of `group`, in the order of their ids.
-    pub(crate) fn hosts(&self, group: GroupId) -> BTreeSet<MemberId> {
-        let nodes = self.nodes();
-        let named = nodes.iter().filter(|(_, known)| known.groups.contains_key(&group));
-        named.map(|(member, _)| *member).filter(|member| *member != self.local).collect()
     }
 
     /// Counts a new client of a node, or one that has ended.

@@ -34,7 +34,8 @@ impl<Q, A> Method<Q, A> {
 
     fn decode(&self, node: &impl Display, answer: Result<Bytes, CallError>) -> Result<A, Error> {
         let answer = answer.map_err(|it| {
-            Error::new(ErrorKind::of_call(&it.kind), node, self.named(it.kind), it.may_have_run)
+            Error::new(ErrorKind::of_call(&it.kind), node, self.named(&it.kind), it.may_have_run)
+                .followed_by(it.circumstances())
         })?;
         (self.answer.decode)(answer).map_err(|it| {
             Error::failed(node, self.named(format_args!("cannot decode the answer: {it}")))
@@ -122,10 +123,6 @@ impl Host {
         }
         match self.transport.call(member, method.name, request, timeout).await {
             Err(error) if self.has_met_old_peer(&error) => Err(Error::old_peer(node)),
-            Err(error) => {
-                let circumstances = self.circumstances(&error);
-                method.decode(node, Err(error)).map_err(|it| it.followed_by(&circumstances))
-            }
             answer => method.decode(node, answer),
         }
     }

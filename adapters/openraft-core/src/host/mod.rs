@@ -142,7 +142,13 @@ impl Host {
 
     /// Returns whether a call to `member` is useless. Only a peer is dialed again and again, so only its verdict is current.
     pub(crate) fn is_old_peer(&self, member: MemberId) -> bool {
-        self.transport.is_old_peer(member) == Some(true) && self.transport.peer(member).is_some()
+        self.needs_old_network(member) && self.transport.peer(member).is_some()
+    }
+
+    /// Returns false during a test's cut, so that the application does not pass the cut on its old network.
+    fn needs_old_network(&self, member: MemberId) -> bool {
+        self.transport.is_old_peer(member) == Some(true)
+            && self.transport.is_presumed_old(member) == Some(true)
     }
 
     pub fn detect_old_peers(&self) {
@@ -160,15 +166,7 @@ impl Host {
     pub(crate) fn has_met_old_peer(&self, error: &CallError) -> bool {
         matches!(error.kind, CallErrorKind::Connection(_))
             && !error.may_have_run
-            && self.transport.is_old_peer(error.peer) == Some(true)
-    }
-
-    /// Returns the text that follows that of a call's error: the node's address, and what differs.
-    pub(crate) fn circumstances(&self, error: &CallError) -> String {
-        match &error.kind {
-            CallErrorKind::Connection(cause) => self.transport.circumstances(error.peer, cause),
-            _ => String::new(),
-        }
+            && self.needs_old_network(error.peer)
     }
 
     pub fn remove(&self, group: GroupId) {

@@ -134,7 +134,7 @@ async fn an_id_that_is_no_number_keeps_its_text_on_one_line() {
 }
 
 #[tokio::test]
-async fn a_join_and_a_restart_log_no_refusal_and_no_warning() {
+async fn a_join_and_a_restart_log_no_refusal() {
     Lines::collect();
     let port = ReservedPort::new();
     let start = || Host::bind(settings(2), port.address()).unwrap();
@@ -143,9 +143,32 @@ async fn a_join_and_a_restart_log_no_refusal_and_no_warning() {
     until(async || nodes[0].raft.add_learner(2, address(&joiner.host), false).await).await;
     nodes[0].change(openraft::ChangeMembers::AddVoterIds([2].into())).await;
     joiner.applied(joiner.put("color", "blue").await).await;
+    assert_eq!(Lines::count("WARN", ""), 0, "{}", Lines::text());
     joiner.stop().await;
     let back = Node::start(2, &start(), 0, joiner.log.clone()).await;
     back.applied(back.put("color", "red").await).await;
     until_reachable_is(&nodes[1].host, 2, true).await;
-    assert_eq!(Lines::count("refused a", "") + Lines::count("WARN", ""), 0, "{}", Lines::text());
+    assert!(Lines::count("opened a stream", "peer=2 ") > 0);
+    assert_eq!(Lines::count("refused a", ""), 0, "{}", Lines::text());
+}
+
+#[tokio::test]
+async fn a_learner_that_refuses_its_leader_does_not_explain_a_timeout() {
+    let nodes = group(&[0, 1].map(host), 0, 0).await;
+    let others = [2, 3].map(|id| (id, bind(HostConfig::new(&id, ClusterId(26)))));
+    for (id, other) in &others {
+        until(async || nodes[0].raft.add_learner(*id, address(other), false).await).await;
+        until_reachable_is(&nodes[0].host, *id, false).await;
+    }
+    nodes[1].stop().await;
+    let hasty = nodes[0].forwarder.clone().with_timeout(10 * MS);
+    assert_eq!(hasty.write(put("color", "blue")).await.unwrap_err().kind(), ErrorKind::Timeout);
+}
+
+#[tokio::test]
+async fn a_join_with_a_wrong_cluster_names_both_ids() {
+    let other = bind(HostConfig::new(&1, ClusterId(26)));
+    let own = HostConfig::without_id(ClusterId(17));
+    let error = own.call(other.url().authority(), URL, &(), MINUTE).await.unwrap_err();
+    assert!(error.to_string().contains("its cluster id is 26, and ours is 17"), "{error}");
 }

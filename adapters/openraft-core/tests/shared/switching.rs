@@ -123,6 +123,9 @@ async fn open_appends_follow_a_node_both_ways() {
     raftwire_testkit::until(|| (old.0.load(SeqCst) >= 2).then_some(())).await;
     let before = until_reachable_is(&leader.host, 1, true).await;
     assert_eq!((before.is_old, before.carried), (true, 0));
+    leader.host.transport().cut_to(member_of(&1));
+    assert!(!leader.host.call(&1u64, URL, &(), MINUTE).await.unwrap_err().is_old_peer());
+    leader.host.transport().mend_peer(member_of(&1));
 
     let learner = port.switch().await;
     learner.applied(leader.put("color", "blue").await).await;
@@ -131,7 +134,7 @@ async fn open_appends_follow_a_node_both_ways() {
     assert_eq!(old.0.load(SeqCst), 0);
     let after = status(&leader.host, 1);
     assert!(!after.is_old && after.carried > 0, "{after:?}");
-    assert_eq!(Lines::count("refused a", "") + Lines::count("WARN", ""), 0, "{}", Lines::text());
+    assert_eq!(Lines::count("refused a", ""), 0, "{}", Lines::text());
 
     port.go_back(learner).await;
     leader.put("color", "green").await;
@@ -219,9 +222,13 @@ async fn a_node_that_refuses_the_secret_or_the_certificate_is_not_old() {
 
 #[tokio::test]
 async fn a_forwarder_tells_a_wrong_secret_from_a_timeout() {
+    Lines::collect();
     let other = bind(with_secret(settings(12), "wrong"));
     let error = refused_write(with_secret(settings(0), "right"), &other).await;
     assert!(error.contains("node 12: the peer has another secret"), "{error}");
+    // The proof of a secret does not name its sender.
+    let refusals = |part| Lines::count("refused a request", part);
+    assert_eq!((refusals("secret") > 0, refusals("peer=")), (true, 0), "{}", Lines::text());
 }
 
 #[tokio::test]

@@ -28,6 +28,10 @@ fn start(
 }
 
 pub(crate) fn old_server(listener: &TcpListener) -> JoinHandle<()> {
+    http_server(listener, b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n")
+}
+
+pub(crate) fn http_server(listener: &TcpListener, response: &'static [u8]) -> JoinHandle<()> {
     listener.set_nonblocking(true).unwrap();
     let listener = tokio::net::TcpListener::from_std(listener.try_clone().unwrap()).unwrap();
     tokio::spawn(async move {
@@ -35,9 +39,7 @@ pub(crate) fn old_server(listener: &TcpListener) -> JoinHandle<()> {
         while let Ok((mut socket, _)) = listener.accept().await {
             connections.spawn(async move {
                 while let Ok(1..) = socket.read(&mut [0; 4096]).await {
-                    let _ = socket
-                        .write_all(b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n")
-                        .await;
+                    let _ = socket.write_all(response).await;
                 }
             });
         }

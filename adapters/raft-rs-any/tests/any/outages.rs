@@ -1,10 +1,10 @@
 //! What an application sees of an outage.
 
 use crate::cluster::Host;
-use crate::old_network::old_server;
+use crate::old_network::{http_server, old_server};
 use crate::{Build, message};
 use raft::eraftpb::MessageType::MsgHeartbeat;
-use raftwire::transport::{Fault, PeerStatus, Transport};
+use raftwire::transport::{Fault, Metrics, PeerStatus, Secret, Transport, TransportConfig};
 use raftwire_raft_rs_any::{ClusterId, MemberId, Network, config};
 use raftwire_testkit::port::ReservedPort;
 use raftwire_testkit::until;
@@ -19,6 +19,15 @@ async fn until_status(
 ) -> PeerStatus {
     until(|| Some(network.transport().status(MemberId(26))).filter(&wanted)).await
 }
+
+fn without_port(change: impl FnOnce(&mut TransportConfig)) -> Network<Build> {
+    let mut config = config(MemberId(1), ClusterId(7));
+    change(&mut config);
+    Network::start(config, &Handle::current(), drop).unwrap()
+}
+
+const fn is_unwind_safe<T: std::panic::UnwindSafe + std::panic::RefUnwindSafe>() {}
+const _: () = is_unwind_safe::<Metrics>();
 
 fn metrics<M: raftwire::transport::TransportMessage>(transport: &Transport<M>) -> String {
     let registry = prometheus::Registry::new();
@@ -91,8 +100,7 @@ async fn another_dialect_is_named() {
 #[tokio::test]
 async fn a_node_on_the_old_network_is_reachable_while_its_server_answers() {
     let (port, (sender, old)) = (ReservedPort::new(), mpsc::channel());
-    let network = Network::start(config(MemberId(1), ClusterId(7)), &Handle::current(), drop);
-    let network = network.unwrap().with_old_network(move |message| drop(sender.send(message)));
+    let network = without_port(|_| ()).with_old_network(move |message| drop(sender.send(message)));
     let server = old_server(&TcpListener::bind(port.address()).unwrap());
     network.set_peer(26, port.address()).unwrap();
     assert!(until_status(&network, |it| it.is_reachable == Some(true)).await.is_old);
@@ -116,4 +124,57 @@ async fn a_closed_port_of_its_own_says_nothing_about_an_old_node() {
     let network = host.network.with_old_network(drop);
     network.set_peer(26, port.address()).unwrap();
     assert_eq!(until_status(&network, |it| it.is_old).await.is_reachable, None);
+}
+
+#[tokio::test]
+async fn a_node_that_has_run_raftwire_is_unreachable_once_its_own_port_closes() {
+    let (host, port) = (Host::<Build>::start(1, |_| ()), ReservedPort::new());
+    let network = host.network.with_old_network(drop);
+    let peer = Host::<Build>::on(TcpListener::bind(port.address()).unwrap(), 26, |_| ());
+    network.set_peer(26, port.address()).unwrap();
+    until_status(&network, |it| it.is_reachable == Some(true)).await;
+    peer.network.transport().abort();
+    let dead = until_status(&network, |it| it.is_old && it.reason.is_some()).await;
+    assert_eq!((dead.is_reachable, dead.fault), (Some(false), Some(Fault::Network)));
+}
+
+#[tokio::test]
+async fn a_proxy_without_its_server_is_neither_reachable_nor_misconfigured() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let _proxy = http_server(&listener, b"HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\n\r\n");
+    for network in [
+        without_port(|_| ()),
+        without_port(|_| ()).with_old_network(drop),
+        without_port(|it| it.secret = Some(Secret::new("right".repeat(8)))),
+    ] {
+        network.set_peer(26, listener.local_addr().unwrap()).unwrap();
+        let status = until_status(&network, |it| it.is_reachable.is_some()).await;
+        assert_eq!((status.is_reachable, status.fault), (Some(false), Some(Fault::Peer)));
+    }
+}
+
+#[tokio::test]
+async fn another_server_at_the_address_is_a_wrong_setting() {
+    let (network, listener) = (without_port(|_| ()), TcpListener::bind("127.0.0.1:0").unwrap());
+    let _server = old_server(&listener);
+    network.set_peer(26, listener.local_addr().unwrap()).unwrap();
+    let status = until_status(&network, |it| it.reason.is_some()).await;
+    assert_eq!(status.fault, Some(Fault::Settings), "{status:?}");
+}
+
+#[tokio::test]
+async fn an_old_node_stays_reachable_while_its_second_address_is_closed() {
+    let (listener, closed) = (TcpListener::bind("127.0.0.1:0").unwrap(), ReservedPort::new());
+    let (network, _server) = (without_port(|_| ()).with_old_network(drop), old_server(&listener));
+    let urls = [listener.local_addr().unwrap(), closed.address()];
+    let urls = urls.map(|it| format!("http://{it}").parse().unwrap());
+    network.transport().set_peer(MemberId(26), &urls).unwrap();
+    until_status(&network, |it| it.is_reachable == Some(true)).await;
+    // Each call dials both addresses.
+    for _ in 0..3 {
+        let call = network.transport().call(MemberId(26), "ask", "".into(), Duration::MAX);
+        let error = call.await.unwrap_err().to_string();
+        assert!(urls.iter().all(|url| error.contains(&url.to_string())), "{error}");
+        assert_eq!(network.transport().status(MemberId(26)).is_reachable, Some(true));
+    }
 }

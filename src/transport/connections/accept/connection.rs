@@ -370,7 +370,7 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
         let date = http_date(Timestamp::now());
         response.write(&date, request.head.method == "HEAD", closes, &mut self.responses);
         if response.status >= 400 {
-            self.server.refused = Signature::of(&request.head.headers);
+            self.server.refused = Signature::of_request(&request.head.headers);
             self.report(&Refusal::of(&response));
         }
         if closes {

@@ -154,13 +154,13 @@ impl HttpServer {
                 Step::Refused(refusal) => Step::Close(Some(refusal)),
                 _ => Step::Close(None),
             };
-            self.refused = Signature::of(&head.headers);
+            self.refused = Signature::of_request(&head.headers);
             response.write(&http_date(now()), is_head, matches!(step, Step::Close(_)), out);
             return step;
         }
         let mut refuse = |response: HttpResponse, now: Timestamp, closes: bool| {
             response.write(&http_date(now), is_head, closes, out);
-            self.refused = Signature::of(&head.headers);
+            self.refused = Signature::of_request(&head.headers);
             let refusal = Refusal::of(&response);
             if closes { Step::Close(Some(refusal)) } else { Step::Refused(refusal) }
         };

@@ -75,6 +75,15 @@ impl<M: TransportMessage> StreamReader<M> {
                 }
                 Err(ConnectionError::Moved) => peer.contact().reset_pause(*kind),
                 Err(error) => {
+                    let error = match error {
+                        // Each release that has a dialect speaks HTTP/1.1 and names its version.
+                        ConnectionError::Head(_) | ConnectionError::Unsupported(_)
+                            if context.identity.dialect.is_some() =>
+                        {
+                            ConnectionError::NotRaftwire
+                        }
+                        error => error,
+                    };
                     let is_gone = peer.contact().stream_failed(*kind, url.as_ref(), &error);
                     if context.peers.detection.is_on() {
                         peer.contact().expect_old(*kind, &error, Instant::now());

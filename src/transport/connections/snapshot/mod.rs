@@ -144,8 +144,8 @@ impl SnapshotRequest {
                 }
                 Err(error) => {
                     drop(transfer);
-                    // A failure has switched to the next address.
-                    let url = peer.contact().urls().pop();
+                    // Of several addresses, any may have failed.
+                    let url = <[_; 1]>::try_from(peer.contact().urls()).ok().map(|[only]| only);
                     let facts =
                         Facts { address: url.as_ref().map(|it| it as _), ..Facts::default() };
                     context.emit_with(&Event::NotPosted { peer: peer.id, error }, facts);

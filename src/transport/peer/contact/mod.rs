@@ -21,6 +21,7 @@
 //! | a verdict | whether it still runs the old network | `verdict.rs` |
 //! | pauses | when to dial again | `pauses.rs` |
 //! | failures | what is reported already | `failures.rs` |
+//! | reach | whether it is alive, and why not | `reach.rs` |
 //!
 //! Three rules connect the parts:
 //!
@@ -32,6 +33,7 @@ mod addresses;
 mod failures;
 mod occupant;
 mod pauses;
+mod reach;
 mod standing;
 #[cfg(test)]
 mod tests;
@@ -39,6 +41,7 @@ mod verdict;
 
 pub(crate) use failures::{Report, Reporter};
 pub(crate) use occupant::Claim;
+pub(crate) use reach::circumstances;
 pub(crate) use standing::{Naming, Standing, Usage};
 pub(crate) use verdict::Finding;
 
@@ -51,6 +54,7 @@ use addresses::Addresses;
 use failures::{Failures, is_refusal};
 use occupant::Occupant;
 use pauses::Pauses;
+use reach::Reach;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -122,10 +126,7 @@ pub(crate) struct Contact {
     was_heard: bool,
     active_since: Option<Instant>,
     disconnections: u64,
-    /// The fault and the text of the last failed dial or silence. A dialed stream clears it.
-    pub(crate) last_failure: Option<(Option<Fault>, String)>,
-    /// Whether the last dial has reached a server of the old network. `None` if it could not tell.
-    pub(crate) old_server_answers: Option<bool>,
+    reach: Reach,
     effects: Effects,
 }
 
@@ -147,8 +148,7 @@ impl Contact {
             was_heard: false,
             active_since: None,
             disconnections: 0,
-            last_failure: None,
-            old_server_answers: None,
+            reach: Reach::default(),
             effects: Effects::default(),
         }
     }
@@ -221,6 +221,21 @@ impl Contact {
         self.effects.has_new_verdict |= self.verdict.record(finding, now);
     }
 
+    /// Records whether a server of the old network has answered at `url`. `None` means that the dial could not tell.
+    pub(crate) fn dialed_old(&mut self, url: &PeerUrl, has_answered: Option<bool>) {
+        self.reach.dialed_old(url, has_answered, |known| self.addresses.contains(known));
+    }
+
+    /// Records the reason for which the peer may be unreachable.
+    pub(crate) fn failed(
+        &mut self,
+        url: Option<&PeerUrl>,
+        error: &ConnectionError,
+        difference: Option<&str>,
+    ) {
+        self.reach.failed(url, error, difference);
+    }
+
     /// Records that the first lookup of the peer's name is slow.
     pub(crate) fn lookup_is_slow(&mut self) {
         self.verdict.has_slow_lookup = true;
@@ -248,7 +263,7 @@ impl Contact {
         let works = hears || (self.count(Role::Outgoing) > 0 && silence.is_none());
         if !works && self.active_since.take().is_some() {
             self.disconnections += 1;
-            self.last_failure.get_or_insert_with(|| (error.fault(), error.to_string()));
+            self.reach.failed(self.url().as_ref(), error, None);
         }
         self.effects.silence = silence.filter(|_| !hears && std::mem::take(&mut self.was_heard));
     }
@@ -393,10 +408,11 @@ impl Contact {
         self.opened[role as usize][at] += 1;
         self.active_since.get_or_insert(now);
         self.judge(Finding::Raftwire, now);
+        self.reach.stream_opened();
         self.effects.has_changed = true;
         match role {
             Role::Dialed => {
-                self.last_failure = None;
+                self.reach.failure = None;
                 self.failures.forget(Reporter::Stream(kind));
             }
             Role::Pushed => _ = self.pauses.heard(None, true, now),
@@ -531,10 +547,15 @@ impl Contact {
     /// Whether this member reaches the peer, on raftwire or on the old network. `None` if no dial could tell.
     pub(crate) fn is_reachable(&self) -> Option<bool> {
         match self.is_old() {
-            Some(true) => self.old_server_answers,
+            Some(true) => self.reach.is_old_alive(),
             _ if self.active_since.is_some() => Some(true),
-            _ => self.last_failure.is_some().then_some(false),
+            _ => self.reach.failure.is_some().then_some(false),
         }
+    }
+
+    /// Returns the fault and the text of the last failure.
+    pub(crate) const fn failure(&self) -> Option<&(Option<Fault>, String)> {
+        self.reach.failure.as_ref()
     }
 
     fn count(&self, role: Role) -> usize {

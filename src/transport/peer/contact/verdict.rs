@@ -63,11 +63,25 @@ impl Finding {
         }
     }
 
+    /// Returns whether the dial with this finding and error has reached a live old server. `None` if it cannot tell.
+    pub(crate) fn has_old_server_answered(self, error: &ConnectionError) -> Option<bool> {
+        match (self, error) {
+            (_, ConnectionError::NotRaftwire) => Some(true),
+            // An old node always refuses raftwire's separate port. Any other `Other` of a dial is a TLS server for gRPC.
+            (Self::Other, ConnectionError::Dial(_)) => (!is_refusal(error)).then_some(true),
+            (Self::Nothing, ConnectionError::Dial(_) | ConnectionError::DialTimeout(_))
+            | (_, ConnectionError::Status(502..=504, _)) => Some(false),
+            _ => None,
+        }
+    }
+
     /// Interprets the outcome of a greeting.
     pub(crate) fn of_greeting(error: Option<&ConnectionError>, has_tls: bool) -> Self {
         use ConnectionError::{DialTimeout, HeadTruncated, Io, MemberMismatch, Replaced};
         match error {
-            Some(ConnectionError::NotRaftwire) => Self::Other,
+            Some(ConnectionError::NotRaftwire | ConnectionError::Status(502..=504, _)) => {
+                Self::Other
+            }
             Some(Io(cause)) if cause.kind() == ErrorKind::InvalidData => Self::Raftwire,
             // A member checks the address in a certificate after the handshake. That may be slow, and a refusal only closes the connection.
             Some(DialTimeout(_)) if !has_tls => Self::Other,

@@ -1,0 +1,68 @@
+//! What the last dials have shown of whether a peer is alive, and why it is not.
+
+use crate::error::Fault;
+use crate::transport::{ConnectionError, PeerUrl};
+
+#[derive(Debug, Default)]
+pub(super) struct Reach {
+    /// The fault and the text of the last failure. A dialed stream clears it.
+    pub(super) failure: Option<(Option<Fault>, String)>,
+    /// For each dialed address, whether a server of the old network has answered. `None` if the dial could not tell.
+    old_servers: Vec<(PeerUrl, Option<bool>)>,
+    /// Whether the peer has had a stream, and no old server has answered since.
+    had_stream: bool,
+}
+
+impl Reach {
+    pub(super) fn stream_opened(&mut self) {
+        self.had_stream = true;
+        self.old_servers.clear();
+    }
+
+    /// Records an error at `url`. `difference` has both values of what differs.
+    pub(super) fn failed(
+        &mut self,
+        url: Option<&PeerUrl>,
+        error: &ConnectionError,
+        difference: Option<&str>,
+    ) {
+        let fault = match error {
+            // A peer that dials needs no address, so its settings are not the cause.
+            ConnectionError::NoUrl if self.had_stream => Some(Fault::Network),
+            _ => error.fault(),
+        };
+        let urls = url.map(std::slice::from_ref).unwrap_or_default();
+        self.failure = Some((fault, format!("{error}{}", circumstances(urls, difference))));
+    }
+
+    /// Records whether an old server has answered at `url`. It forgets each address for which `is_current` is false.
+    pub(super) fn dialed_old(
+        &mut self,
+        url: &PeerUrl,
+        has_answered: Option<bool>,
+        is_current: impl Fn(&PeerUrl) -> bool,
+    ) {
+        self.had_stream &= has_answered != Some(true);
+        self.old_servers.retain(|(known, _)| known != url && is_current(known));
+        self.old_servers.push((url.clone(), has_answered));
+    }
+
+    /// Whether a peer that counts as old is alive.
+    ///
+    /// A dead or frozen node of raftwire can look like an old one. So after a stream, only an answer shows that the peer is alive.
+    pub(super) fn is_old_alive(&self) -> Option<bool> {
+        let has = |answer| self.old_servers.iter().any(|it| it.1 == answer);
+        let is_unknown = !has(Some(true)) && has(None) && !self.had_stream;
+        (!is_unknown).then(|| has(Some(true)))
+    }
+}
+
+/// Returns the text that follows an error: the addresses at which it may have happened, and the difference.
+pub(crate) fn circumstances(urls: &[PeerUrl], difference: Option<&str>) -> String {
+    let dialed = Vec::from_iter(urls.iter().map(ToString::to_string)).join(" or ");
+    match difference {
+        _ if urls.is_empty() => String::new(),
+        Some(difference) => format!(" (dialed {dialed}: {difference})"),
+        None => format!(" (dialed {dialed})"),
+    }
+}
