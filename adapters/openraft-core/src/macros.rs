@@ -121,6 +121,8 @@ macro_rules! define_host {
 
             /// Sets the `HOST:PORT` or the URL of a node that no membership names here, such as the node at which this one joins.
             ///
+            /// This dials nothing. To learn whether the node is up, make a [`call`](Self::call).
+            ///
             /// # Errors
             ///
             /// The address is invalid, or lacks the TLS of this host.

@@ -54,7 +54,8 @@ pub async fn call_address(
                 CallErrorKind::Connection(error) => unknown.difference(error, &config),
                 _ => None,
             };
-            let circumstances = circumstances(urls, difference.as_deref());
+            let dialed = if config.names.are_own() { urls } else { &[] };
+            let circumstances = circumstances(dialed, difference.as_deref());
             let texts = Box::new(Texts { peer: "0".to_owned(), circumstances });
             Err(CallError {
                 peer: MemberId(0),

@@ -12,6 +12,7 @@ use crate::transport::calls::link::{Link, check_length};
 use crate::transport::connections::context::TaskContext;
 use crate::transport::net::client::HttpClient;
 use crate::transport::peer::Peer;
+use crate::transport::peer::contact::Reporter;
 use crate::transport::protocol::identity::Process;
 use crate::transport::protocol::request::{calls_request, check_calls_response};
 use crate::transport::report::call_error::{CallError, CallErrorKind, NAME_BYTES_MAX, Texts};
@@ -200,6 +201,9 @@ impl LinkTask {
                     Ok(Err(not_opened)) => not_opened,
                     Ok(Ok(error)) | Err(error) => return error.into(),
                 };
+                if let CallErrorKind::Connection(error) = &why {
+                    context.report_refused_calls(peer, &url, error);
+                }
                 peer.contact().skip(&url);
             }
             why
@@ -237,6 +241,7 @@ impl LinkTask {
         if peer.contact().is_superseded(process) {
             peer.contact().found(url, process);
         }
+        peer.contact().succeeded(Reporter::Calls);
         link.open(bytes_max);
         let mut duplex = Duplex::new(client.socket, client.received, config, peer.receipts.clone());
         let mut inbox = Inbox::new(bytes_max.max(ERROR_BYTES_MAX));

@@ -30,12 +30,14 @@ impl<M> Transport<M> {
         format!("cannot send to member {}: {error}{advice}", self.config.names.of(peer))
     }
 
-    /// Returns the text that follows `error`: the peer's address, and both values of what differs.
+    /// Returns the text that follows `error`: the peer's address, and both values of what differs. It is empty without an adapter.
     #[doc(hidden)]
     #[must_use]
     pub fn circumstances(&self, peer: MemberId, error: &ConnectionError) -> String {
-        let peer = self.peers.receiver(peer).filter(|_| error.fault().is_some());
-        let Some(peer) = peer else { return String::new() };
+        let is_wanted = self.config.names.are_own() && error.fault().is_some();
+        let Some(peer) = self.peers.receiver(peer).filter(|_| is_wanted) else {
+            return String::new();
+        };
         let urls = peer.contact().urls();
         circumstances(&urls, peer.difference(error, &self.config).as_deref())
     }

@@ -16,6 +16,8 @@ pub(crate) mod metrics;
 pub(crate) mod plain_sockets;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub(crate) mod shared;
+#[cfg(feature = "tracing")]
+mod start_log;
 pub(crate) mod switching;
 pub(crate) mod tasks;
 
@@ -234,6 +236,11 @@ impl<M: TransportMessage> Transport<M> {
         let (peers, tasks) = (self.peers.clone(), Arc::downgrade(&self.tasks));
         let task = state.spawn(|_| membership::forget_expired(peers, tasks))?;
         state.services.push(task);
+        #[cfg(feature = "tracing")]
+        if self.config.names.are_own() {
+            let task = state.spawn(|_| start_log::log_start(&self.config, self.peers.clone()))?;
+            state.services.push(task);
+        }
         Ok(())
     }
 
@@ -297,6 +304,7 @@ impl<M: TransportMessage> Transport<M> {
         from: Option<SocketAddr>,
     ) -> Result<(), TransportError> {
         self.tasks.check_accepted(&self.config, &socket)?;
+        self.peers.detection.set_shared_port();
         self.tasks.serve(socket, from, false, false)
     }
 

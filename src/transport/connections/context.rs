@@ -6,6 +6,7 @@ use super::accept::PartedSnapshots;
 use super::connection_slots::ConnectionSlots;
 use super::snapshot::Pacer;
 use crate::buf::Pool;
+use crate::error::Fault;
 use crate::transport::calls::{Handlers, Room};
 use crate::transport::peer::Peer;
 use crate::transport::peer::contact::{Reporter, Role};
@@ -182,6 +183,22 @@ impl<M: 'static> TaskContext<M> {
         }
         if report.is_new {
             self.tell(event);
+        }
+    }
+
+    /// With an adapter, warns once if a setting keeps calls from a member. A node that is still joining has no streams that would warn.
+    pub(crate) fn report_refused_calls(&self, peer: &Peer, url: &PeerUrl, error: &ConnectionError) {
+        let is_wanted = self.config.names.are_own() && error.fault() == Some(Fault::Settings);
+        let report = || peer.contact().report(Reporter::Calls, Some(url), error, Instant::now());
+        if is_wanted && report().loudness == Loudness::Warning {
+            #[cfg(feature = "tracing")]
+            tracing::warn!(
+                peer = %self.config.names.of(peer.id),
+                address = %url,
+                %error,
+                difference = peer.difference(error, &self.config),
+                "cannot make calls"
+            );
         }
     }
 

@@ -7,6 +7,7 @@ use tokio::sync::Notify;
 pub(crate) struct Detection {
     is_on: AtomicBool,
     has_own_port: AtomicBool,
+    has_shared_port: AtomicBool,
     /// Notified when any verdict changes.
     pub(crate) changed: Notify,
 }
@@ -23,6 +24,15 @@ impl Detection {
 
     pub(crate) fn set_own_port(&self) {
         self.has_own_port.store(true, Relaxed);
+    }
+
+    pub(crate) fn set_shared_port(&self) {
+        self.has_shared_port.store(true, Relaxed);
+    }
+
+    #[cfg(feature = "tracing")]
+    pub(crate) fn has_listener(&self) -> bool {
+        self.has_own_port() || self.has_shared_port.load(Relaxed)
     }
 
     pub(crate) fn has_own_port(&self) -> bool {

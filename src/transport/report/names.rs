@@ -25,8 +25,9 @@ impl MemberNames {
         name(member).chars().filter(|char| !char.is_control()).collect()
     }
 
-    /// Whether the application has ids of its own.
-    pub(crate) const fn are_own(&self) -> bool {
+    /// Whether the application has ids of its own, which means that it uses an adapter.
+    #[must_use]
+    pub const fn are_own(&self) -> bool {
         self.0.is_some()
     }
 }

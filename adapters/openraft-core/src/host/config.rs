@@ -1,7 +1,6 @@
 //! The settings of a host.
 
-use super::directory;
-use super::names::Names;
+use super::{directory, names};
 use crate::error::ErrorKind;
 use crate::wire::id::member_of;
 use raftwire::transport::{Cleartext, PeerUrl, TransportConfig};
@@ -17,8 +16,9 @@ pub struct HostConfig {
     address: Option<String>,
 }
 
-fn defaults(id: MemberId, cluster: ClusterId) -> TransportConfig {
-    let mut config = TransportConfig::new(id, cluster);
+fn defaults(cluster: ClusterId) -> TransportConfig {
+    let mut config = TransportConfig::new(MemberId(0), cluster);
+    config.names = names::numbers();
     // The snapshots of several groups must not wait for each other's readers and installations.
     (config.snapshot_limits.sending_max, config.snapshot_limits.receiving_max) = (8, 16);
     config
@@ -27,19 +27,20 @@ fn defaults(id: MemberId, cluster: ClusterId) -> TransportConfig {
 impl HostConfig {
     /// Returns the default settings for the host of `node`. Hosts with another `cluster` are refused.
     pub fn new<I: Display + ?Sized>(node: &I, cluster: ClusterId) -> Self {
-        Self { transport: defaults(member_of(node), cluster), address: None }
+        Self::without_id(cluster).id(node)
     }
 
     /// Returns the default settings for a node that learns its id when it joins.
     ///
     /// Ask for the id with [`call`](Self::call), and set it with [`id`](Self::id) before the host starts.
     pub fn without_id(cluster: ClusterId) -> Self {
-        Self { transport: defaults(MemberId(0), cluster), address: None }
+        Self { transport: defaults(cluster), address: None }
     }
 
     /// Sets the id of the node.
     pub fn id<I: Display + ?Sized>(mut self, node: &I) -> Self {
         self.transport.id = member_of(node);
+        self.transport.names = names::with_own(node.to_string());
         self
     }
 
@@ -94,7 +95,6 @@ impl HostConfig {
     ) -> Result<(TransportConfig, PeerUrl), (ErrorKind, String)> {
         let mut config = self.transport.clone();
         adjust(&mut config);
-        config.names = Names::default().for_transport();
         let has_tls = self.has_tls().map_err(|it| (ErrorKind::Config, it))?;
         Ok((config, directory::parse(address, has_tls).map_err(|it| (ErrorKind::Address, it))?))
     }

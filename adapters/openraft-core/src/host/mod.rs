@@ -95,7 +95,7 @@ impl Host {
         let runtime = Handle::try_current().map_err(no_runtime)?;
         adjust(&mut config);
         let names = Names::default();
-        config.names = names.for_transport();
+        config.names = names.for_transport(config.names);
         let (snapshot_limits, call_bytes_max) = (config.snapshot_limits, config.call_bytes_max);
         let allows_both = config.cleartext == Cleartext::Allow;
         let transport = Transport::new(config)?;

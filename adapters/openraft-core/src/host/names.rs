@@ -1,6 +1,6 @@
 //! Turns the transport's ids back into those of the application, for logs, errors and metrics.
 
-use crate::wire::id::{NodeId, member_id, to_number};
+use crate::wire::id::{NodeId, member_id, member_of, to_number};
 use raftwire::MemberId;
 use raftwire::transport::MemberNames;
 use std::collections::HashMap;
@@ -25,14 +25,25 @@ impl Names {
         Some(Name(self.clone(), member))
     }
 
-    /// A node that no membership has named yet is shown as a number, also if that is a hash.
-    pub(crate) fn for_transport(&self) -> MemberNames {
-        let names = self.clone();
+    /// Returns these names for the transport. `others` names the members that no membership has named yet.
+    pub(crate) fn for_transport(&self, others: MemberNames) -> MemberNames {
+        let (names, others) = (self.clone(), if others.are_own() { others } else { numbers() });
         MemberNames::new(move |member| {
             let text = names.texts().get(&member).cloned();
-            text.unwrap_or_else(|| member_id(member.0).0.to_string())
+            text.unwrap_or_else(|| others.of(member))
         })
     }
+}
+
+/// Shows each member as the number of its node, also if that is a hash.
+pub(crate) fn numbers() -> MemberNames {
+    MemberNames::new(|member| member_id(member.0).0.to_string())
+}
+
+/// Shows the host's own node by its text, and all others as [`numbers`].
+pub(crate) fn with_own(node: String) -> MemberNames {
+    let (own, others) = (member_of(&node), numbers());
+    MemberNames::new(move |member| if member == own { node.clone() } else { others.of(member) })
 }
 
 impl Drop for Name {

@@ -172,3 +172,30 @@ async fn a_join_with_a_wrong_cluster_names_both_ids() {
     let error = own.call(other.url().authority(), URL, &(), MINUTE).await.unwrap_err();
     assert!(error.to_string().contains("its cluster id is 26, and ours is 17"), "{error}");
 }
+
+#[tokio::test]
+async fn a_host_logs_its_start_and_warns_once_of_refused_calls() {
+    Lines::collect();
+    let (host, node) = (bind(HostConfig::new("zone-a", ClusterId(17))), "zone-b".to_owned());
+    let settings = format!("id=zone-a cluster=17 address={} has_secret=false", host.url());
+    assert_eq!(Lines::count("started a host", &settings), 1, "{}", Lines::text());
+    host.add_node(&node, host.url()).unwrap();
+    for _ in 0..3 {
+        host.call(&node, URL, &(), MINUTE).await.unwrap_err();
+    }
+    let warnings = Lines::count("cannot make calls peer=zone-b", "its id is zone-a, not zone-b");
+    assert_eq!(warnings, 1, "{}", Lines::text());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_host_with_peers_warns_once_if_it_has_no_listener() {
+    Lines::collect();
+    let lan = raftwire_testkit::lan::Lan::<raftwire::raftpb::Message>::new();
+    let settings = settings(1).address("node1:1").transport(|it| it.dial = Some(lan.dialer(1)));
+    let hosts = [Host::unbound(settings.clone()).unwrap(), bind(settings)];
+    for host in &hosts {
+        host.transport().add_peer(member_of(&2), &[]).unwrap();
+    }
+    sleep(MINUTE).await;
+    assert_eq!(Lines::count("WARN", "no listener"), 1, "{}", Lines::text());
+}

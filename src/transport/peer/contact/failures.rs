@@ -15,6 +15,7 @@ pub(crate) enum Reporter {
     /// The lane of the pipeline with this number.
     Lane(u8),
     Probe,
+    Calls,
 }
 
 /// How to report a failure.
