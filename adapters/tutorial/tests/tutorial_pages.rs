@@ -1,10 +1,11 @@
 //! Compares the code of both pages with the source, and runs the commands that they show.
 
 use raftwire_testkit::port::ReservedPort;
+use raftwire_testkit::process::{self, Killed};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 #[test]
@@ -50,7 +51,7 @@ fn fits(shown: &str, text: &str) -> bool {
 /// The reader's terminal, with other ports.
 struct Shell {
     program: &'static str,
-    nodes: BTreeMap<String, Child>,
+    nodes: BTreeMap<String, Killed>,
     ports: [ReservedPort; 6],
     folder: tempfile::TempDir,
     exports: String,
@@ -78,13 +79,14 @@ impl Shell {
         } else if let Some(line) = line.strip_suffix(" &") {
             let id = line.split_once("serve ").unwrap().1[..1].to_owned();
             assert!(!self.nodes.contains_key(&id), "node {id} runs already");
-            self.nodes.insert(id, self.command(&format!("exec env {line}")).spawn().unwrap());
+            self.nodes
+                .insert(id, Killed(self.command(&format!("exec env {line}")).spawn().unwrap()));
         } else if let Some(ids) = line.strip_prefix("register stop ") {
             for id in ids.split(' ') {
                 // A node that has just started may not listen yet.
                 self.expect(&format!("register status {id}"), "node ...");
                 self.expect(&format!("register stop {id}"), "");
-                assert!(self.nodes.remove(id).unwrap().wait().unwrap().success());
+                assert!(self.nodes.remove(id).unwrap().0.wait().unwrap().success());
             }
         } else {
             self.expect(line, shown);
@@ -115,16 +117,8 @@ impl Shell {
         let (own, raft) = (ports[..3].join(","), ports[3..].join(","));
         let program = format!("\"$0\" --ports {own} --raft-ports {raft} ");
         let script = format!("{}{}", self.exports, line.replace("register ", &program));
-        let mut command = Command::new("sh");
+        let mut command = process::command("sh");
         command.args(["-c", &script, self.program]).current_dir(&self.folder);
         command
-    }
-}
-
-impl Drop for Shell {
-    fn drop(&mut self) {
-        for node in self.nodes.values_mut() {
-            let _ = node.kill().and_then(|()| node.wait());
-        }
     }
 }
