@@ -140,7 +140,8 @@ where
         request: VoteRequest<C>,
         option: RPCOption,
     ) -> Result<VoteResponse<C>, RPCError<C>> {
-        send!(self.vote(request; option), Vote).0
+        let (link, vote) = (self.target.link.clone(), request.vote.clone());
+        link.watch_vote(vote, async { send!(self.vote(request; option), Vote).0 }).await
     }
 
     async fn pre_vote(

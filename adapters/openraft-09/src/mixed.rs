@@ -84,8 +84,11 @@ impl<C: RaftTypes, N: RaftNetwork<C>, S: Snapshots<C>> RaftNetwork<C> for MixedC
         request: VoteRequest<C::NodeId>,
         option: RPCOption,
     ) -> Result<VoteResponse<C::NodeId>, RpcError<C, RaftError<C::NodeId>>> {
-        match self.switch.choose(&self.new.target, option.hard_ttl()).await {
-            Ok(Some(old)) => old.vote(request, option).await,
+        let target = &self.new.target;
+        match self.switch.choose(target, option.hard_ttl()).await {
+            Ok(Some(old)) => {
+                target.link.watch_vote(request.vote.clone(), old.vote(request, option)).await
+            }
             Ok(None) => self.new.vote(request, option).await,
             Err(fault) => Err(wire::error(RPCTypes::Vote, fault)),
         }

@@ -41,6 +41,11 @@ fn a_slow_name_server_keeps_no_node_out() {
 }
 
 #[test]
+fn a_candidate_with_slow_lookups_spares_its_leader_during_a_switch() {
+    scenes(&["slow-names-in-switch", "90427"]);
+}
+
+#[test]
 fn raft_rs_gets_a_large_entry_over_a_slow_link_without_many_copies() {
     scenes(&["large-probe"]);
 }

@@ -41,6 +41,7 @@ pub async fn call_address(
     // The highest bit keeps the id apart from those that an application counts up.
     config.id = MemberId(RandomState::new().hash_one(()) | 1 << 63);
     config.urls.clear();
+    config.is_for_one_call = true;
     let start = Instant::now();
     let urls = std::slice::from_ref(url);
     let unknown = Peer::new(MemberId(0), urls, &config, Arc::default());

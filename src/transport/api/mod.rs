@@ -236,8 +236,9 @@ impl<M: TransportMessage> Transport<M> {
         let (peers, tasks) = (self.peers.clone(), Arc::downgrade(&self.tasks));
         let task = state.spawn(|_| membership::forget_expired(peers, tasks))?;
         state.services.push(task);
+        // The transport of a single call is no host, and its id is random.
         #[cfg(feature = "tracing")]
-        if self.config.names.are_own() {
+        if self.config.names.are_own() && !self.config.is_for_one_call {
             let task = state.spawn(|_| start_log::log_start(&self.config, self.peers.clone()))?;
             state.services.push(task);
         }

@@ -109,11 +109,14 @@ impl HttpClient {
             Some(cluster) if cluster == context.identity.cluster_text.as_bytes() => {}
             Some(_) => return Err(ConnectionError::ClusterMismatch),
             None if check_probe_response(head.status, &text).is_ok() => {}
-            // A proxy answers so while the server behind it is down.
-            None if (502..=504).contains(&head.status) => {
-                return Err(ConnectionError::status(head.status, &text));
+            None => {
+                let error = ConnectionError::status(head.status, &text);
+                return Err(if error.is_from_proxy() {
+                    error
+                } else {
+                    ConnectionError::NotRaftwire
+                });
             }
-            None => return Err(ConnectionError::NotRaftwire),
         }
         let member =
             head.headers.get(GREETING).and_then(|id| str::from_utf8(id).ok()?.parse().ok());

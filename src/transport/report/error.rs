@@ -158,7 +158,7 @@ impl fmt::Display for ConnectionError {
             Self::Stopped => f.write_str("stopped"),
             Self::Canceled => f.write_str("the snapshot was canceled"),
             Self::Moved => f.write_str("the peer has moved to another address"),
-            Self::Cut => f.write_str("the peer is cut off by cut_peer or cut_to"),
+            Self::Cut => f.write_str("the peer is cut off by cut_peer"),
             Self::InvalidCall(why) => write!(f, "invalid frame of a call: {why}"),
             Self::InvalidCompression(why) => write!(f, "invalid compressed stream: {why}"),
             Self::ChunkedLimit(bytes) => write!(
@@ -232,6 +232,11 @@ impl ConnectionError {
                 return None;
             }
         })
+    }
+
+    /// Whether this is the status with which a proxy answers while the server behind it is down.
+    pub(crate) const fn is_from_proxy(&self) -> bool {
+        matches!(self, Self::Status(502..=504, _))
     }
 
     /// Creates the error for a response with this body.

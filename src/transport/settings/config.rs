@@ -135,6 +135,9 @@ pub struct TransportConfig {
     /// The application's ids of the members. The adapters set it.
     #[doc(hidden)]
     pub names: crate::transport::MemberNames,
+    /// Whether the transport exists only for [`call_address`](crate::transport::call_address).
+    #[cfg_attr(not(feature = "tracing"), allow(dead_code, reason = "only the log needs it"))]
+    pub(crate) is_for_one_call: bool,
 }
 
 impl TransportConfig {
@@ -172,6 +175,7 @@ impl TransportConfig {
             connections_max: 256,
             http_handler: None,
             names: crate::transport::MemberNames::default(),
+            is_for_one_call: false,
             polling: Polling::Never,
         }
     }

@@ -3,6 +3,7 @@
 //! Only the transport's probe decides. A request that fails is never sent again over the other network.
 
 use super::target::{Fault, Target};
+use crate::group::link::Link;
 use crate::host::groups::BoxFuture;
 use crate::wire::release::Release;
 use std::fmt;
@@ -71,6 +72,35 @@ impl<N: Send + 'static> Switch<N> {
     /// Returns the old client, if the last request has used it.
     pub const fn old(&self) -> Option<&N> {
         self.old.as_ref()
+    }
+}
+
+/// Records a request for a vote as unanswered when it is dropped, unless it has an answer. openraft drops a request that is late.
+struct Asking<'a, R: Release> {
+    link: &'a Link<R>,
+    vote: R::Vote,
+    is_answered: bool,
+}
+
+impl<R: Release> Drop for Asking<'_, R> {
+    fn drop(&mut self) {
+        self.link.leaders().asked(&self.vote, self.is_answered);
+    }
+}
+
+impl<R: Release> Link<R> {
+    /// Runs a request for `vote` on either network, and records whether it got an answer.
+    ///
+    /// A candidate without answers then spares its leader, also while slow lookups send its requests to the old network.
+    pub async fn watch_vote<T, E>(
+        &self,
+        vote: R::Vote,
+        request: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
+        let mut asking = Asking { link: self, vote, is_answered: false };
+        let answer = request.await;
+        asking.is_answered = answer.is_ok();
+        answer
     }
 }
 

@@ -145,7 +145,7 @@ impl Host {
         self.needs_old_network(member) && self.transport.peer(member).is_some()
     }
 
-    /// Returns false during a test's cut, so that the application does not pass the cut on its old network.
+    /// Returns whether the peer is old and not cut off. During a test's cut, the application must not use its old network.
     fn needs_old_network(&self, member: MemberId) -> bool {
         self.transport.is_old_peer(member) == Some(true)
             && self.transport.is_presumed_old(member) == Some(true)

@@ -167,10 +167,12 @@ async fn a_learner_that_refuses_its_leader_does_not_explain_a_timeout() {
 
 #[tokio::test]
 async fn a_join_with_a_wrong_cluster_names_both_ids() {
+    Lines::collect();
     let other = bind(HostConfig::new(&1, ClusterId(26)));
     let own = HostConfig::without_id(ClusterId(17));
     let error = own.call(other.url().authority(), URL, &(), MINUTE).await.unwrap_err();
     assert!(error.to_string().contains("its cluster id is 26, and ours is 17"), "{error}");
+    assert_eq!(Lines::count("started a host", ""), 1, "{}", Lines::text());
 }
 
 #[tokio::test]

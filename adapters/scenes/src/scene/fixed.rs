@@ -1,4 +1,4 @@
-//! Scenes for faults of raftwire 0.1.5. The tests run them.
+//! Scenes for mended faults. The tests run them.
 
 use super::{Condition, Event, Raft, Scene, Who};
 use crate::net::Link;
@@ -13,6 +13,11 @@ pub(super) fn fixed(name: &str) -> Option<Scene> {
         }
         "slow-names" => {
             (Raft::Openraft010, Some(Condition::SlowNames { lookup_ms: 2500 }), restarts(1))
+        }
+        "slow-names-in-switch" => {
+            let plain = fixed("old-pod")?;
+            let conditions = vec![Condition::SlowNames { lookup_ms: 2500 }];
+            return Some(Scene { nodes: 5, old_nodes: [2].into(), conditions, ..plain });
         }
         "large-probe" => {
             let link = Link { bytes_per_second: 1 << 20, latency_ms: 0 };

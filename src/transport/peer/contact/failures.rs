@@ -78,11 +78,11 @@ impl Failures {
         Report { is_new, loudness }
     }
 
-    /// Ends the outage of `reporter`. A new stream also ends that of the lanes, which are then idle.
+    /// Ends the outage of `reporter`. A new stream also ends that of the lanes and the calls, which may not dial again.
     pub(super) fn forget(&mut self, reporter: Reporter) {
-        let ends_lanes = matches!(reporter, Reporter::Stream(_));
-        let is_lane = |it: &Failure| matches!(it.reporter, Reporter::Lane(_));
-        self.0.retain(|it| it.reporter != reporter && !(ends_lanes && is_lane(it)));
+        let ends_others = matches!(reporter, Reporter::Stream(_));
+        let is_other = |it: &Failure| matches!(it.reporter, Reporter::Lane(_) | Reporter::Calls);
+        self.0.retain(|it| it.reporter != reporter && !(ends_others && is_other(it)));
     }
 }
 

@@ -277,6 +277,7 @@ impl Contact {
     ) -> bool {
         self.unreached(error);
         url.inspect(|url| self.skip(url));
+        self.verdict.frozen_since.take_if(|_| is_refusal(error));
         let last = &mut self.last_urls[kind as usize];
         is_refusal(error) && last.take_if(|last| Some(&*last) == url).is_some()
     }
@@ -408,6 +409,7 @@ impl Contact {
         self.opened[role as usize][at] += 1;
         self.active_since.get_or_insert(now);
         self.judge(Finding::Raftwire, now);
+        self.verdict.frozen_since = None;
         self.reach.stream_opened();
         self.effects.has_changed = true;
         match role {
@@ -434,6 +436,9 @@ impl Contact {
     ) {
         self.open[role as usize][kind as usize] -= 1;
         self.pauses.last_stream = Some(now);
+        if silence(error).is_some() {
+            self.verdict.frozen_since = Some(now);
+        }
         self.effects.has_changed = true;
         // After other errors, the next attempt to dial decides whether the peer is still active.
         if silence(error).is_some() || matches!(error, ConnectionError::Stopped) {

@@ -27,7 +27,7 @@ impl Reach {
         difference: Option<&str>,
     ) {
         let fault = match error {
-            // A peer that dials needs no address, so its settings are not the cause.
+            // This peer has dialed this member before, so the missing address is no wrong setting.
             ConnectionError::NoUrl if self.had_stream => Some(Fault::Network),
             _ => error.fault(),
         };

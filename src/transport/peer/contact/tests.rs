@@ -101,6 +101,26 @@ fn a_mute_address_admits_only_a_process_that_no_check_has_refuted() {
 }
 
 #[test]
+fn a_silent_peer_counts_as_old_only_if_it_has_not_just_frozen() {
+    let refused = ConnectionError::Dial(std::io::ErrorKind::ConnectionRefused.into());
+    for (end, is_refused, seconds, is_old) in [
+        (SILENCE, false, 29, false),
+        (SILENCE, false, 30, true),
+        (SILENCE, true, 5, true),
+        (CLOSED, false, 5, true),
+    ] {
+        let (mut contact, now) = contact(&[1]);
+        contact.stream_opened(Dialed, Message, now);
+        contact.stream_ended(Dialed, Message, &end, now);
+        if is_refused {
+            contact.stream_failed(Message, None, &refused);
+        }
+        contact.judge(Finding::Silent, now + Duration::from_secs(seconds));
+        assert_eq!(contact.is_old(), Some(is_old), "{end}, {is_refused}, {seconds} s");
+    }
+}
+
+#[test]
 fn a_slow_first_lookup_counts_as_the_old_network_until_its_dial_ends() {
     for (finding, is_old) in
         [(Finding::Raftwire, false), (Finding::Nothing, false), (Finding::Other, true)]

@@ -11,11 +11,18 @@ use tokio::time::Instant;
 /// How long a peer must be mute before it counts as old. A process that is ending also closes connections without an answer.
 const MUTE_MIN: Duration = Duration::from_millis(250);
 
+/// For how long after its streams have fallen silent a peer that answers no greeting counts as frozen, and not as old.
+///
+/// A node that goes back to the old network closes its streams. Only a power loss hides that, and the old network then waits this long.
+const FROZEN_MAX: Duration = Duration::from_secs(30);
+
 #[derive(Debug, Default)]
 pub(super) struct Verdict {
     pub(super) is_old: Option<bool>,
     pub(super) has_slow_lookup: bool,
     mute_since: Option<Instant>,
+    /// When a stream has ended because the peer was silent. A new stream or a refused dial clears it.
+    pub(super) frozen_since: Option<Instant>,
 }
 
 impl Verdict {
@@ -25,7 +32,8 @@ impl Verdict {
         self.mute_since = (finding == Finding::Mute).then(|| self.mute_since.unwrap_or(now));
         self.is_old = match finding {
             Finding::Raftwire => Some(false),
-            Finding::Other => Some(true),
+            Finding::Silent if self.frozen_since.is_some_and(|it| now - it < FROZEN_MAX) => before,
+            Finding::Other | Finding::Silent => Some(true),
             Finding::Mute if self.mute_since.is_some_and(|it| now - it >= MUTE_MIN) => Some(true),
             Finding::Mute => before,
             Finding::Nothing => before.or(Some(false)),
@@ -39,8 +47,10 @@ impl Verdict {
 pub(crate) enum Finding {
     /// A member has answered, or one side has refused the other.
     Raftwire,
-    /// Another server has answered, or has waited in silence for its own protocol.
+    /// Another server has answered.
     Other,
+    /// A server has accepted the connection, and is silent. It waits for its own protocol, or is frozen.
+    Silent,
     /// A server has accepted the connection, and has closed it without an answer.
     Mute,
     /// The dial tells nothing about the peer.
@@ -67,10 +77,12 @@ impl Finding {
     pub(crate) fn has_old_server_answered(self, error: &ConnectionError) -> Option<bool> {
         match (self, error) {
             (_, ConnectionError::NotRaftwire) => Some(true),
-            // An old node always refuses raftwire's separate port. Any other `Other` of a dial is a TLS server for gRPC.
+            // An old node always refuses raftwire's separate port. Otherwise a TLS server for gRPC has ended the handshake.
             (Self::Other, ConnectionError::Dial(_)) => (!is_refusal(error)).then_some(true),
-            (Self::Nothing, ConnectionError::Dial(_) | ConnectionError::DialTimeout(_))
-            | (_, ConnectionError::Status(502..=504, _)) => Some(false),
+            (Self::Nothing, ConnectionError::Dial(_) | ConnectionError::DialTimeout(_)) => {
+                Some(false)
+            }
+            _ if error.is_from_proxy() => Some(false),
             _ => None,
         }
     }
@@ -79,12 +91,11 @@ impl Finding {
     pub(crate) fn of_greeting(error: Option<&ConnectionError>, has_tls: bool) -> Self {
         use ConnectionError::{DialTimeout, HeadTruncated, Io, MemberMismatch, Replaced};
         match error {
-            Some(ConnectionError::NotRaftwire | ConnectionError::Status(502..=504, _)) => {
-                Self::Other
-            }
+            Some(ConnectionError::NotRaftwire) => Self::Other,
+            Some(error) if error.is_from_proxy() => Self::Other,
             Some(Io(cause)) if cause.kind() == ErrorKind::InvalidData => Self::Raftwire,
             // A member checks the address in a certificate after the handshake. That may be slow, and a refusal only closes the connection.
-            Some(DialTimeout(_)) if !has_tls => Self::Other,
+            Some(DialTimeout(_)) if !has_tls => Self::Silent,
             Some(error) if !has_tls && is_refusal(error) => Self::Mute,
             Some(DialTimeout(_) | HeadTruncated | Io(_) | MemberMismatch | Replaced) => {
                 Self::Nothing
