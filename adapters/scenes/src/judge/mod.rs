@@ -39,12 +39,14 @@ pub(crate) fn judge(scene: &Scene, ours: &[Outcome], theirs: &[Outcome]) -> Verd
     // While candidates compete, a faster network lets one of them lead for a moment in a term that has no winner on tonic.
     let lost = |runs| mean(runs, |it| it.lost_elections);
     let extra_elections = lost(theirs).saturating_sub(lost(ours));
+    // An old leader of raft-rs repeats a probe for each answer to a heartbeat that tonic has queued during a lookup.
+    let old_bytes = mean(ours, |it| it.old_bytes).saturating_sub(mean(theirs, |it| it.old_bytes));
     let figures: [(&str, Figure, Margin, u64); 5] = [
         ("elections", |it| it.elections, for_each_group(limits::ELECTIONS), extra_elections),
         ("failed writes", |it| it.failed_writes, for_each_group(limits::FAILED_WRITES), 0),
         ("longest wait in ms", |it| it.longest_wait_ms, limits::TIME_MS, extra_ms),
         ("catching up in ms", |it| it.catch_up_ms, limits::TIME_MS, extra_ms),
-        ("bytes", |it| it.sent_bytes, limits::BYTES, extra_bytes + handshake_bytes),
+        ("bytes", |it| it.sent_bytes, limits::BYTES, extra_bytes + handshake_bytes + old_bytes),
     ];
     // A run that stays down ends early, so its figures say nothing.
     for (name, figure, margin, extra) in
@@ -138,6 +140,17 @@ mod tests {
         assert!(kinds(|it| it.elections = 3, theirs()).is_empty());
         assert_eq!(kinds(|it| it.elections = 4, theirs()), ["elections"]);
         assert_eq!(kinds(|it| (it.elections, it.lost_elections) = (2, 2), theirs()), ["elections"]);
+    }
+
+    #[test]
+    fn only_the_further_bytes_of_old_nodes_are_excused() {
+        let has_finding = |sent_bytes, theirs| {
+            let plant = |it: &mut Outcome| (it.sent_bytes, it.old_bytes) = (sent_bytes, 8 << 20);
+            let theirs = Outcome { sent_bytes: theirs, old_bytes: theirs, ..sound() };
+            kinds(plant, theirs).contains(&"bytes".to_owned())
+        };
+        assert!(!has_finding(8 << 20, 0));
+        assert!(has_finding(10 << 20, 0) && has_finding(14 << 20, 8 << 20));
     }
 
     #[test]

@@ -19,6 +19,8 @@ pub(crate) struct Outcome {
     /// The longest time from the end of a fault until each node has applied a new write.
     pub(crate) catch_up_ms: u64,
     pub(crate) sent_bytes: u64,
+    /// The part of `sent_bytes` that old nodes have sent during a switch.
+    pub(crate) old_bytes: u64,
     /// The number of dials. It is counted only in scenes with TLS.
     pub(crate) handshakes: u64,
     /// The entries and snapshots, once for each node.

@@ -40,6 +40,8 @@ pub(crate) struct Net {
     /// The first host cannot open a connection to the second.
     pub(crate) firewalls: BTreeSet<(Ip, Ip)>,
     pub(crate) sent_bytes: u64,
+    /// The part of `sent_bytes` that old nodes have sent during a switch.
+    pub(crate) old_bytes: u64,
     /// The target of each attempt to connect.
     pub(crate) dials: Vec<Ip>,
     /// A hash of the time and the size of all segments.
@@ -61,6 +63,8 @@ pub(crate) struct Host {
     pub(crate) link: Option<Link>,
     /// The host neither sends nor answers.
     pub(crate) is_off: bool,
+    /// Whether the host runs a node that has not switched to raftwire.
+    pub(crate) is_old: bool,
     /// A sidecar accepts each connection, and ends it at once.
     pub(crate) has_broken_sidecar: bool,
     /// The process can neither dial nor accept.

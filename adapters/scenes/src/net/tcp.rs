@@ -155,6 +155,8 @@ impl Net {
         self.ends[index ^ 1].window_used += len;
         let bytes = len as u64 + HEADER_BYTES;
         self.sent_bytes += bytes;
+        self.old_bytes +=
+            if self.hosts.get(&route.0).is_some_and(|it| it.is_old) { bytes } else { 0 };
         self.digest =
             (self.digest.rotate_left(5) ^ micros ^ bytes << 32).wrapping_mul(0x1_0000_01b3);
         let busy_until = self.busy_until.entry(route).or_default();

@@ -18,13 +18,14 @@ pub(crate) fn run(scene: Scene, on_raftwire: bool, luck: u64) -> Outcome {
     let (sent_bytes, tasks) = (net::with(|net| net.sent_bytes), world.tasks_per_pair());
     let (snapshots, sent, rounds) = (SNAPSHOTS.get(), SENT_SNAPSHOTS.get(), world.rounds.len());
     (world.catch_up_ms, world.needed_bytes) = (0, 0);
-    net::with(|net| net.dials.clear());
+    net::with(|net| (net.dials, net.old_bytes) = (Vec::new(), 0));
     if outcome.down.is_none() {
         outcome.down = world.play_all().err();
     }
     let end_ms = world.now_ms;
     world.is_writing = false;
     outcome.sent_bytes = net::with(|net| net.sent_bytes) - sent_bytes;
+    outcome.old_bytes = net::with(|net| net.old_bytes);
     outcome.handshakes = u64::from(world.scene.has_tls) * net::with(|net| net.dials.len()) as u64;
     if outcome.down.is_none() {
         outcome.down = world.wait("writes have no result", |it| it.clients.are_done()).err();

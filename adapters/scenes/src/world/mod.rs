@@ -116,7 +116,10 @@ impl World {
             is_founder: self.now_ms == 0,
             patience: self.clients.patience,
         };
-        net::with(|net| net.host(setup.ip).is_off = false);
+        net::with(|net| {
+            let host = net.host(setup.ip);
+            (host.is_off, host.is_old) = (false, self.old_nodes.contains(&id));
+        });
         self.nodes.insert(id, Process::start(setup, disks, self.now_ms));
     }
 
