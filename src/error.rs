@@ -21,7 +21,7 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fault {
-    /// The peer, or a proxy before it: the received bytes are invalid, or the peer is not ready.
+    /// The peer or a proxy on the way has sent invalid bytes, or the peer is not ready.
     Peer,
     /// The caller: its message is invalid, or its handler has panicked.
     Caller,

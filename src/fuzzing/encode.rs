@@ -1,7 +1,7 @@
 //! Fuzz targets for the encoders of both streams.
 //!
-//! A recipe stands for the messages and the limits of a [`Session`]. A raw input is the header of the stream targets,
-//! followed by choices of messages. Properties:
+//! If the input is a recipe, the target generates a [`Session`], and encodes its messages with its limits. Any other input
+//! begins with the same header as in the decoders' targets, and its further bytes choose the messages. The targets check that:
 //!
 //! - The naive encoder writes the same frames, in both modes and each dialect.
 //! - The encoder rejects exactly the frames that exceed a limit of the naive decoder, and those that strict mode forbids.

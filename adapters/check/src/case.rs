@@ -92,7 +92,7 @@ impl<'a> Arbitrary<'a> for Case {
 #[cfg(feature = "proptest")]
 pub fn cases() -> impl proptest::strategy::Strategy<Value = Case> {
     use proptest::prelude::{Strategy, any};
-    // No input is a seed here, so that fewer bytes always give a simpler case.
+    // This skips `seed::expand`. proptest shrinks a failure by removing bytes, so fewer bytes must give a simpler case.
     proptest::collection::vec(any::<u8>(), 0..1000)
         .prop_map(|bytes| Case::generate(&mut Source(&mut Unstructured::new(&bytes))))
 }

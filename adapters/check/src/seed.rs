@@ -1,7 +1,7 @@
 //! Expands a short input of a fuzzer into a long one.
 //!
-//! libFuzzer begins with inputs of four bytes, and lets them grow only while it finds no new branch. So few bytes hold no
-//! large number. A field that loses its high bits adds no branch either, so nothing would lead the fuzzer to that fault.
+//! libFuzzer begins with inputs of four bytes, and makes them longer only slowly. Such an input is too short to fill a field
+//! with a large number. Without the expansion, a short run would miss a field that loses its high bits.
 
 use std::borrow::Cow;
 

@@ -32,8 +32,8 @@ pub enum ErrorKind {
     Config,
     /// One of the two nodes refuses the other. Compare their secrets, certificates, clusters and versions.
     ///
-    /// A `Forwarder` returns this kind only at the end of its time, because another leader may take over.
-    /// It does so if the leader refuses this node, or if wrong settings keep this node from at least half of the voters.
+    /// A `Forwarder` returns this kind only after its timeout, because another leader may take over.
+    /// It does so if the leader refuses this node, or if wrong settings make at least half of the voters unreachable.
     /// A node that was removed from the cluster also gets this kind.
     Refused,
     /// This node's `Raft` or `Host` has stopped. If it is safe to repeat the request, use another node.

@@ -7,8 +7,7 @@ use crate::raftpb::Message;
 use crate::transport::net::client::HttpClient;
 use crate::transport::peer::Peer;
 use crate::transport::peer::contact::circumstances;
-use crate::transport::report::call_error::Texts;
-use crate::transport::report::call_error::{CallError, CallErrorKind};
+use crate::transport::report::call_error::{CallError, CallErrorKind, Texts};
 use crate::transport::{
     ConnectionError, PeerUrl, Purpose, Transport, TransportConfig, TransportError,
 };

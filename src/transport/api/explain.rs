@@ -1,4 +1,4 @@
-//! Describes a failure, with the facts that its error has no room for.
+//! Adds details to the text of an error: the name of the peer, the dialed address, and the settings that differ.
 //!
 //! The errors themselves are in `report/error.rs`.
 
@@ -30,7 +30,7 @@ impl<M> Transport<M> {
         format!("cannot send to member {}: {error}{advice}", self.config.names.of(peer))
     }
 
-    /// Returns the text that follows `error`: the peer's address, and both values of what differs. It is empty without an adapter.
+    /// Returns a suffix for the text of `error`, with the peer's address and both values of a differing setting. It is empty without an adapter.
     #[doc(hidden)]
     #[must_use]
     pub fn circumstances(&self, peer: MemberId, error: &ConnectionError) -> String {

@@ -236,7 +236,7 @@ impl<M: TransportMessage> Transport<M> {
         let (peers, tasks) = (self.peers.clone(), Arc::downgrade(&self.tasks));
         let task = state.spawn(|_| membership::forget_expired(peers, tasks))?;
         state.services.push(task);
-        // The transport of a single call is no host, and its id is random.
+        // `call_address` starts a temporary transport with a random id. Logging its start would mislead the operator.
         #[cfg(feature = "tracing")]
         if self.config.names.are_own() && !self.config.is_for_one_call {
             let task = state.spawn(|_| start_log::log_start(&self.config, self.peers.clone()))?;
@@ -457,7 +457,7 @@ impl<M: TransportMessage> Transport<M> {
 
     /// Returns whether a peer is reachable, and how much waits for it. It suits a readiness probe and back-pressure.
     ///
-    /// This takes a few short locks, and does not use the network. For a member that is no peer, all fields are empty.
+    /// This takes a few short locks, and does not use the network. If the member is not a peer, all fields are empty.
     #[must_use]
     pub fn status(&self, peer: MemberId) -> PeerStatus {
         self.peers.find(peer).map(|peer| peer.status()).unwrap_or_default()

@@ -1,4 +1,4 @@
-//! What a transport with an adapter logs about itself when it starts.
+//! Logs the start of a transport that has an adapter.
 
 use crate::transport::TransportConfig;
 use crate::transport::peer::peers::Peers;

@@ -149,7 +149,7 @@ impl<M: 'static> TaskContext<M> {
         self.emit_with(event, Facts::default());
     }
 
-    /// Emits an event, and logs the facts that it has no room for.
+    /// Passes an event to the handler, and logs it together with `facts`, such as the dialed address.
     #[inline]
     pub(crate) fn emit_with(&self, event: &Event<'_>, facts: Facts<'_>) {
         self.log(event, Loudness::Warning, facts);
@@ -186,7 +186,9 @@ impl<M: 'static> TaskContext<M> {
         }
     }
 
-    /// With an adapter, warns once if a setting keeps calls from a member. A node that is still joining has no streams that would warn.
+    /// With an adapter, warns once if calls to a member fail because of a setting, such as a wrong secret.
+    ///
+    /// Usually a failed stream logs that cause. But a node that is still joining has no streams.
     pub(crate) fn report_refused_calls(&self, peer: &Peer, url: &PeerUrl, error: &ConnectionError) {
         let is_wanted = self.config.names.are_own() && error.fault() == Some(Fault::Settings);
         let report = || peer.contact().report(Reporter::Calls, Some(url), error, Instant::now());

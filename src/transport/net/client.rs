@@ -42,7 +42,7 @@ pub(crate) struct HttpClient {
     pub(crate) place: Option<(Name, SocketAddr)>,
     /// The header line that each request needs after the proof of a secret.
     pub(crate) session: Option<String>,
-    /// Takes the signature of each greeting and each response with status 412.
+    /// The client stores here how the server identifies itself in a greeting, or in a response with status 412.
     pub(crate) signature: Option<Arc<Mutex<Signature>>>,
 }
 

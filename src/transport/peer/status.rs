@@ -20,7 +20,7 @@ impl Peer {
         PeerStatus { is_reachable, is_old, waiting, carried, fault, reason }
     }
 
-    /// Returns both values of what `error` says to differ, if the peer has named its own.
+    /// If `error` reports a mismatch and the peer has sent its value, returns a text with the peer's value and ours.
     pub(crate) fn difference(
         &self,
         error: &ConnectionError,

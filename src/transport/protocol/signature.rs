@@ -1,4 +1,4 @@
-//! What the other member has said about itself in a head, so that a refusal can name both values.
+//! Reads from an HTTP head how the other member identifies itself. The log of a refusal shows these values.
 //!
 //! `settings/own_identity.rs` compares them with the settings.
 

@@ -34,7 +34,7 @@ pub(crate) struct Texts {
 }
 
 impl CallError {
-    /// Returns the text that follows that of `kind`: the dialed address, and both values of what differs.
+    /// Returns a suffix for the text of `kind`, with the dialed address and both values of a differing setting.
     #[doc(hidden)]
     #[must_use]
     pub fn circumstances(&self) -> &str {

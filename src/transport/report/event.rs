@@ -83,7 +83,7 @@ pub(crate) struct Facts<'a> {
     pub(crate) address: Option<&'a dyn fmt::Display>,
     /// The member that a refused request claims to come from.
     pub(crate) sender: Option<MemberId>,
-    /// Both values of what differs between the members.
+    /// The other member's value and ours, for a setting that differs.
     pub(crate) difference: Option<&'a str>,
 }
 

@@ -42,7 +42,7 @@ const fn dialect(config: &TransportConfig) -> Option<&'static str> {
 }
 
 impl Signature {
-    /// Returns both values of what `error` says to differ. `expected` is the member that was dialed.
+    /// If `error` reports a mismatch, returns a text with the other member's value and ours. `expected` is the member that was dialed.
     pub(crate) fn difference(
         &self,
         error: &ConnectionError,
@@ -52,7 +52,7 @@ impl Signature {
         let names = &config.names;
         let (what, theirs, ours) = match error {
             ConnectionError::ClusterMismatch => {
-                // An application writes its cluster id in decimal, and etcd in hex.
+                // Show the id as the operator has configured it: in decimal for an application, and in hex for etcd.
                 let text =
                     |id: ClusterId| if names.are_own() { id.0.to_string() } else { id.to_string() };
                 ("cluster id", text(self.cluster?), text(config.cluster))

@@ -75,7 +75,7 @@ impl<N: Send + 'static> Switch<N> {
     }
 }
 
-/// Records a request for a vote as unanswered when it is dropped, unless it has an answer. openraft drops a request that is late.
+/// Records whether a request for a vote got an answer. It does so in `Drop`, because openraft cancels a request that takes too long.
 struct Asking<'a, R: Release> {
     link: &'a Link<R>,
     vote: R::Vote,
@@ -91,7 +91,7 @@ impl<R: Release> Drop for Asking<'_, R> {
 impl<R: Release> Link<R> {
     /// Runs a request for `vote` on either network, and records whether it got an answer.
     ///
-    /// A candidate without answers then spares its leader, also while slow lookups send its requests to the old network.
+    /// A candidate that gets no answers must not depose a working leader. That rule needs these records from both networks.
     pub async fn watch_vote<T, E>(
         &self,
         vote: R::Vote,

@@ -18,7 +18,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
         Error::local(kind, format!("no success within {:?}: {reason}{cause}", self.timeout))
     }
 
-    /// Returns the kind of the error, and the sentence that follows its text.
+    /// Returns the error's kind, and a sentence about the cause to append to the error's text.
     fn likely_cause(&self) -> (ErrorKind, String) {
         if let Some(refusal) = self.refusal_of_quorum() {
             return (ErrorKind::Refused, format!(". Wrong settings prevent a quorum: {refusal}"));
@@ -29,7 +29,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
         (ErrorKind::Timeout, cause.unwrap_or_default())
     }
 
-    /// Returns the error with one voter, if wrong settings keep this node from at least half of the voters.
+    /// If wrong settings make at least half of the voters unreachable, returns the name and the error of one such voter.
     fn refusal_of_quorum(&self) -> Option<String> {
         let (transport, voters) =
             (&self.shared.link.host.transport, lock(&self.shared.link.voters).clone());

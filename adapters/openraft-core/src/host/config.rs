@@ -16,14 +16,6 @@ pub struct HostConfig {
     address: Option<String>,
 }
 
-fn defaults(cluster: ClusterId) -> TransportConfig {
-    let mut config = TransportConfig::new(MemberId(0), cluster);
-    config.names = names::numbers();
-    // The snapshots of several groups must not wait for each other's readers and installations.
-    (config.snapshot_limits.sending_max, config.snapshot_limits.receiving_max) = (8, 16);
-    config
-}
-
 impl HostConfig {
     /// Returns the default settings for the host of `node`. Hosts with another `cluster` are refused.
     pub fn new<I: Display + ?Sized>(node: &I, cluster: ClusterId) -> Self {
@@ -34,7 +26,11 @@ impl HostConfig {
     ///
     /// Ask for the id with [`call`](Self::call), and set it with [`id`](Self::id) before the host starts.
     pub fn without_id(cluster: ClusterId) -> Self {
-        Self { transport: defaults(cluster), address: None }
+        let mut transport = TransportConfig::new(MemberId(0), cluster);
+        transport.names = names::numbers();
+        // The snapshots of several groups must not wait for each other's readers and installations.
+        (transport.snapshot_limits.sending_max, transport.snapshot_limits.receiving_max) = (8, 16);
+        Self { transport, address: None }
     }
 
     /// Sets the id of the node.

@@ -6,11 +6,13 @@ use raftwire::transport::MemberNames;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The texts of the ids that are no numbers. They have their own lock, because the transport asks while the directory is locked.
+/// Maps members to the ids of their nodes, for ids that are not numbers.
+///
+/// The map has its own lock, because the transport looks up names while the directory is locked.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Names(Arc<Mutex<HashMap<MemberId, String>>>);
 
-/// Keeps the text of one id until it is dropped.
+/// Removes one entry from [`Names`] when it is dropped.
 #[derive(Debug)]
 pub(crate) struct Name(Names, MemberId);
 
@@ -35,7 +37,7 @@ impl Names {
     }
 }
 
-/// Shows each member as the number of its node, also if that is a hash.
+/// Shows each member as a decimal number. For a node whose id is a string, that number is the string's hash.
 pub(crate) fn numbers() -> MemberNames {
     MemberNames::new(|member| member_id(member.0).0.to_string())
 }

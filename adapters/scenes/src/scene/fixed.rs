@@ -1,4 +1,4 @@
-//! Scenes for mended faults. The tests run them.
+//! Regression tests: each scene here reproduces a fault that has been fixed.
 
 use super::{Condition, Event, Raft, Scene, Who};
 use crate::net::Link;

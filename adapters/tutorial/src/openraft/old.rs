@@ -12,7 +12,7 @@ use std::result::Result as StdResult;
 
 type Answer<T, E = error::Infallible> = StdResult<T, RPCError<u64, BasicNode, RaftError<u64, E>>>;
 
-/// The server's side.
+/// Answers the requests that other nodes send on this network.
 pub async fn answer(raft: &Raft, method: &str, body: String) -> Result<String> {
     Ok(match method {
         "append" => to_string(&raft.append_entries(from_str(&body)?).await?)?,

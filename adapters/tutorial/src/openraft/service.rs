@@ -47,7 +47,7 @@ impl Service {
         Ok(Self { host: Some(host), forwarder: Some(forwarder), ..self })
     }
 
-    /// Founds the group with these addresses unless it exists, and starts the gRPC server.
+    /// Initializes the group with these addresses unless it exists, and starts the gRPC server.
     pub async fn start(
         self,
         addresses: &Addresses,

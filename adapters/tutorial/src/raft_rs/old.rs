@@ -33,7 +33,7 @@ impl OldNetwork {
     }
 }
 
-/// The server's side.
+/// Receives the messages that other nodes send on this network.
 pub fn receive(events: &Events, body: &str) -> Result<String> {
     events.send(Event::OldMessage(decode(body)?))?;
     Ok(String::new())

@@ -37,7 +37,7 @@ pub(super) struct HttpServer {
     greeter: Greeter,
     /// Whether raftwire has asked for the stream, and not etcd.
     pub(super) is_raftwire: bool,
-    /// What the sender of the last refused request has said about itself.
+    /// The ids, the version and the dialect from the headers of the last refused request, for the log.
     pub(super) refused: Signature,
 }
 

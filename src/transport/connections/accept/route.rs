@@ -170,10 +170,10 @@ fn check_calls(
     }
 }
 
-/// In raftwire's own dialects, the response names this member, so that the sender can log it.
+/// Refuses a request that is meant for another member. In raftwire's own dialects, a header has this member's id for the sender's log.
 fn other_receiver(identity: &Identity) -> HttpResponse {
     let response = HttpResponse::error(412, "to field mismatch");
-    identity.dialect.iter().fold(response, |it, _| it.with(GREETING, &identity.id_text))
+    if identity.dialect.is_some() { response.with(GREETING, &identity.id_text) } else { response }
 }
 
 pub(super) fn moved() -> HttpResponse {
@@ -221,7 +221,10 @@ fn check_dialect(request: &RequestHead, identity: &Identity) -> Result<(), HttpR
         true => Ok(()),
         false => {
             let response = HttpResponse::error(412, "dialect mismatch");
-            Err(identity.dialect.iter().fold(response, |it, dialect| it.with(DIALECT, dialect)))
+            Err(match &identity.dialect {
+                Some(dialect) => response.with(DIALECT, dialect),
+                None => response,
+            })
         }
     }
 }

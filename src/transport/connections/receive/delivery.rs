@@ -375,7 +375,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
     fn deliver(&mut self, cx: &mut Context<'_>) -> Result<Delivered, ConnectionError> {
         let context = self.context;
         let from = self.peer.id;
-        let is_cut = self.peer.is_ignored();
+        let is_ignored = self.peer.is_ignored();
         let mut delivered = if self.held.len() > 0 { self.deliver_held(cx) } else { 0 };
         if !self.held_groups.is_empty() {
             delivered += self.deliver_held_groups(cx);
@@ -402,7 +402,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
                         self.peer.receipts.receive(&head);
                         continue;
                     }
-                    if is_cut {
+                    if is_ignored {
                         continue;
                     }
                     let (class, group) =

@@ -76,7 +76,7 @@ impl<M: TransportMessage> StreamReader<M> {
                 Err(ConnectionError::Moved) => peer.contact().reset_pause(*kind),
                 Err(error) => {
                     let error = match error {
-                        // Each release that has a dialect speaks HTTP/1.1 and names its version.
+                        // With a dialect, the peer must run raftwire, which always answers with a valid head and a version.
                         ConnectionError::Head(_) | ConnectionError::Unsupported(_)
                             if context.identity.dialect.is_some() =>
                         {

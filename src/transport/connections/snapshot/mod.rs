@@ -144,7 +144,7 @@ impl SnapshotRequest {
                 }
                 Err(error) => {
                     drop(transfer);
-                    // Of several addresses, any may have failed.
+                    // The log names an address only if the peer has just one. Otherwise it is unknown which one has failed.
                     let url = <[_; 1]>::try_from(peer.contact().urls()).ok().map(|[only]| only);
                     let facts =
                         Facts { address: url.as_ref().map(|it| it as _), ..Facts::default() };

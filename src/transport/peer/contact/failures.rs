@@ -78,7 +78,9 @@ impl Failures {
         Report { is_new, loudness }
     }
 
-    /// Ends the outage of `reporter`. A new stream also ends that of the lanes and the calls, which may not dial again.
+    /// Forgets the failures of `reporter`, so that its next failure is logged again.
+    ///
+    /// A new stream also clears the failures of the lanes and the calls, because they dial only when they have work.
     pub(super) fn forget(&mut self, reporter: Reporter) {
         let ends_others = matches!(reporter, Reporter::Stream(_));
         let is_other = |it: &Failure| matches!(it.reporter, Reporter::Lane(_) | Reporter::Calls);

@@ -1,4 +1,4 @@
-//! What the last dials have shown of whether a peer is alive, and why it is not.
+//! Remembers the results of the last dials to a peer. They tell whether the peer is alive, and why a dial has failed.
 
 use crate::error::Fault;
 use crate::transport::{ConnectionError, PeerUrl};
@@ -19,7 +19,7 @@ impl Reach {
         self.old_servers.clear();
     }
 
-    /// Records an error at `url`. `difference` has both values of what differs.
+    /// Records an error at `url`. If a setting of the two members differs, `difference` names both values.
     pub(super) fn failed(
         &mut self,
         url: Option<&PeerUrl>,
@@ -49,7 +49,8 @@ impl Reach {
 
     /// Whether a peer that counts as old is alive.
     ///
-    /// A dead or frozen node of raftwire can look like an old one. So after a stream, only an answer shows that the peer is alive.
+    /// A dead or frozen raftwire node looks like an old server that never answers. So a peer that has had a stream
+    /// counts as alive only once an old server answers at its address.
     pub(super) fn is_old_alive(&self) -> Option<bool> {
         let has = |answer| self.old_servers.iter().any(|it| it.1 == answer);
         let is_unknown = !has(Some(true)) && has(None) && !self.had_stream;
@@ -57,7 +58,7 @@ impl Reach {
     }
 }
 
-/// Returns the text that follows an error: the addresses at which it may have happened, and the difference.
+/// Returns a suffix for the text of an error, such as ` (dialed http://a:1: its cluster id is 2, and ours is 1)`.
 pub(crate) fn circumstances(urls: &[PeerUrl], difference: Option<&str>) -> String {
     let dialed = Vec::from_iter(urls.iter().map(ToString::to_string)).join(" or ");
     match difference {
