@@ -75,10 +75,11 @@ impl<R: RaftCrate> Network<R> {
     /// never counts as old. Until the first dial of a peer has ended, up to 4 MiB of its messages wait.
     /// `send` also gets the messages for hosts that the transport does not know, such as the old leader of a new node.
     ///
-    /// `send` must not block. The old network goes on reporting its own losses and snapshots to raft-rs, and its
-    /// server goes on receiving.
+    /// `send` gets one message at a time, and may change the state that it owns. It must not block. It cannot borrow,
+    /// because a task passes on the messages that have waited.
+    /// The old network goes on reporting its own losses and snapshots to raft-rs, and its server goes on receiving.
     #[must_use]
-    pub fn with_old_network(self, send: impl Fn(R::Message) + Send + Sync + 'static) -> Self {
+    pub fn with_old_network(self, send: impl FnMut(R::Message) + Send + 'static) -> Self {
         self.transport.detect_old_peers();
         Self { old: Some(Arc::new(OldNetwork::new(send))), ..self }
     }

@@ -114,7 +114,7 @@ async fn the_slower_follower_gets_few_writes_and_is_at_most_a_moment_behind() {
 async fn the_straggler_takes_the_place_of_a_follower_that_fails() {
     let mut cluster = Cluster::start(|_| {}).await;
     cluster.write_in_a_row().await;
-    cluster.nodes[1].1.pause();
+    [1, 3].into_iter().for_each(|id| cluster.nodes[1].1.cut_peer(MemberId(id)));
     let began = Instant::now();
     let (_, slowest) = cluster.write_in_a_row().await;
     assert!(slowest < 3 * MS && began.elapsed() < 60 * MS, "{slowest:?} {:?}", began.elapsed());

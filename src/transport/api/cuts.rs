@@ -22,12 +22,13 @@ impl<M: TransportMessage> Transport<M> {
         self.peers.set_cut(peer, Cut::Both);
     }
 
-    /// Ends the effect of [`cut_to`](Self::cut_to), [`cut_peer`](Self::cut_peer) and [`pause`](Self::pause) for one member.
+    /// Ends the effect of [`cut_to`](Self::cut_to) and [`cut_peer`](Self::cut_peer) for one member.
     pub fn mend_peer(&self, peer: MemberId) {
         self.peers.set_cut(peer, Cut::None);
     }
 
     /// [Cuts](Self::cut_peer) all present peers and remotes. Their messages are dropped, and do not wait for [`resume`](Self::resume).
+    #[deprecated = "this drops messages instead of holding them. Use `cut_to` for each peer"]
     pub fn pause(&self) {
         self.peers.receivers().iter().for_each(|peer| peer.set_cut(Cut::Both));
     }

@@ -216,7 +216,7 @@ async fn a_peer_that_is_cut_off_gets_no_answers() {
     let [leader, follower] = start(&Network::default(), [true; 2], false).await;
     for index in 1..=4 {
         if index == 2 {
-            follower.transport.pause()
+            follower.transport.cut_peer(MemberId(1))
         } else {
             follower.transport.resume()
         }

@@ -188,6 +188,7 @@ async fn removing_all_peers_does_not_remove_them_from_the_cluster() {
 
 /// etcd still accepts requests from a peer that was cut.
 #[tokio::test(start_paused = true)]
+#[expect(deprecated, reason = "`pause` must keep working")]
 async fn transport_cut_mend() {
     let [one, two] = pair(&Network::default()).await;
     two.transport.add_remote(MemberId(3), &[]).unwrap();

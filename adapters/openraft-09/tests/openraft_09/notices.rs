@@ -47,7 +47,7 @@ async fn a_notice_that_waits_confirms_no_read_and_no_later_heartbeat() {
     let (leader, follower, _) = after_quick_writes().await;
     follower.raft.runtime_config().elect(false);
     let began = Instant::now();
-    leader.host.transport().pause();
+    leader.host.transport().cut_peer(member_of(&2));
     assert!(leader.raft.get_read_log_id().await.is_err());
     sleep(1000 * MS).await;
     let since = leader.raft.metrics().borrow().millis_since_quorum_ack.unwrap();

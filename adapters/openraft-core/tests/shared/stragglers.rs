@@ -63,7 +63,7 @@ async fn the_slower_follower_gets_few_writes_and_is_at_most_a_moment_behind() {
 async fn the_straggler_takes_the_place_of_a_follower_that_fails() {
     let (_lan, nodes) = start(Config::default(), true).await;
     write_in_a_row(&nodes).await;
-    nodes[1].host.transport().pause();
+    [1, 3].iter().for_each(|id| nodes[1].host.transport().cut_peer(member_of(id)));
     let began = Instant::now();
     let (_, slowest) = write_in_a_row(&nodes).await;
     assert!(slowest < 3 * MS && began.elapsed() < 60 * MS, "{slowest:?} {:?}", began.elapsed());

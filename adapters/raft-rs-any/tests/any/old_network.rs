@@ -110,6 +110,17 @@ async fn leaves_an_unknown_host_to_the_old_network() {
 }
 
 #[tokio::test]
+async fn the_old_network_may_own_state_that_is_not_sync() {
+    let ((sender, counts), mut count) = (mpsc::channel(), std::cell::Cell::new(0));
+    let network = Host::<Build>::start(1, |_| ()).network.with_old_network(move |_| {
+        *count.get_mut() += 1;
+        sender.send(count.get()).unwrap();
+    });
+    network.send([3, 4].map(|to| message(MsgHeartbeat, 1, to)));
+    assert_eq!(Vec::from_iter(counts.try_iter()), [1, 2]);
+}
+
+#[tokio::test]
 async fn limits_the_messages_that_wait_for_the_first_dial() {
     let (host, old, listener) = start(|_| ());
     let peer = Host::<Build>::on(listener, 2, |_| ());

@@ -26,7 +26,11 @@ async fn remove_follower(misses_it: bool, on_removal: fn(&Host, MemberId)) -> (b
     let mut term = 0;
     for turn in 0..6500 {
         match turn {
-            490 if misses_it => nodes[2].host.network.transport().pause(),
+            490 if misses_it => {
+                [1, 2]
+                    .into_iter()
+                    .for_each(|id| nodes[2].host.network.transport().cut_peer(MemberId(id)));
+            }
             550 => nodes[2].host.network.transport().resume(),
             _ => {}
         }
