@@ -1,4 +1,4 @@
-//! Compares the CPU time of a put with that of etcd 3.5. `.ci/run v2-cost` runs these tests.
+//! Compares the CPU time of a put with that of etcd 3.5. `.ci/run cost` runs these tests.
 
 use crate::support::{Cluster, ETCD_TIMING, Program, Site};
 use std::io::{BufRead, BufReader, Read, Write};
