@@ -5,7 +5,7 @@
 //! reuse one queue. Decoders read from pooled blocks of 256 KiB, and each message is dropped before
 //! the next.
 //!
-//! `raftwire bench` compares with other codecs, `icount.rs` counts instructions, and `gather.rs`
+//! `raftwire bench` compares with other codecs, `icount` counts instructions, and `gather.rs`
 //! uses sockets.
 
 mod support;

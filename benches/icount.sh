@@ -54,9 +54,12 @@ measure() {
     local dir=$1 out=$2 home messages profile id
     require_runner "$dir"
     home=$(mktemp -d -p "$tmp")
+    # Older commits have the bench one folder higher.
+    local source=$dir/benches/icount/icount.rs
+    [ -e "$source" ] || source=$dir/benches/icount.rs
     # The benches do an operation on this many messages.
-    messages=$(sed -n 's/^const MESSAGES: usize = \([0-9]*\);$/\1/p' "$dir/benches/icount.rs")
-    [ -n "$messages" ] || fail "$dir/benches/icount.rs does not say how many messages it measures"
+    messages=$(sed -n 's/^const MESSAGES: usize = \([0-9]*\);$/\1/p' "$source")
+    [ -n "$messages" ] || fail "$source does not say how many messages it measures"
     # In a commit without that package, the bench belongs to the library.
     local package=raftwire-icount
     [ -e "$dir/benches/icount/Cargo.toml" ] || package=raftwire
@@ -136,7 +139,7 @@ against_commit() {
         say "NOTHING COMPARED: there is no commit $rev; $(wc -l < "$tmp/measured") measured"
         exit
     fi
-    if ! git cat-file -e "$rev:benches/icount.rs" 2> /dev/null; then
+    if [ -z "$(git ls-tree "$rev" benches/icount.rs benches/icount/icount.rs)" ]; then
         say "NOTHING COMPARED: commit $rev has no such bench; $(wc -l < "$tmp/measured") measured"
         exit
     fi

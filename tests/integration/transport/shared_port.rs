@@ -4,7 +4,6 @@ use super::secure::exchange_and_stop;
 use super::support::*;
 use axum::body::Body;
 use axum::extract::{ConnectInfo, Request};
-use axum::serve::ListenerExt;
 use axum::{Router, routing};
 use axum_server::tls_rustls::RustlsConfig;
 use hyper::client::conn::{http1, http2};
@@ -61,7 +60,11 @@ async fn serve(
                 .await
                 .map_err(io::Error::other)
         }
+        #[cfg(not(feature = "axum"))]
+        (Framework::Axum, None) => unreachable!("the test is ignored"),
+        #[cfg(feature = "axum")]
         (Framework::Axum, None) => {
+            use axum::serve::ListenerExt;
             let listener = transport.share(listener)?.tap_io(|_| ());
             axum::serve(listener, app).with_graceful_shutdown(stopped).await
         }
@@ -175,6 +178,7 @@ async fn check(framework: Framework, has_tls: bool) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "axum"), ignore = "needs --all-features")]
 async fn members_share_the_port_of_axum() {
     check(Framework::Axum, false).await;
     check(Framework::Axum, true).await;
