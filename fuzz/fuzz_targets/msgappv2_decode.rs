@@ -1,1 +1,3 @@
-../src/target.rs
+#![no_main]
+#[path = "../src/target.rs"]
+mod target;

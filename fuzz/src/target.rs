@@ -1,7 +1,5 @@
 //! The program of each fuzz target. Its name selects the body, and `src/lib.rs` says where the bodies are.
 
-#![no_main]
-
 use libfuzzer_sys::arbitrary::{Arbitrary, Result, Unstructured};
 use libfuzzer_sys::{fuzz_mutator, fuzz_target, fuzzer_mutate};
 use std::fmt;

@@ -5,7 +5,7 @@
 //! | job | files |
 //! |---|---|
 //! | draw a scene | `scene.rs`, `thresholds.rs` |
-//! | run it on one program | `run.rs`, `events.rs`, `member.rs`, `disk.rs`, `strace.rs`, `switch.rs` |
+//! | run it on one program | `run.rs`, `events.rs`, `member.rs`, `disk.rs`, `switch.rs` |
 //! | compare two programs | `search.rs`, `figures.rs`, `wanted.rs` |
 
 #![forbid(unsafe_code)]
@@ -19,6 +19,7 @@ mod options;
 mod run;
 mod scene;
 mod search;
+#[path = "../../src/bench/failover/strace.rs"]
 mod strace;
 mod switch;
 mod thresholds;

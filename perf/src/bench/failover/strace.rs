@@ -1,6 +1,6 @@
 //! Lets strace hold the syncs of a process. The file system stays as it is, so nothing can remain blocked.
 //!
-//! `perf/scenes` links to this file, so it uses only the standard library.
+//! `perf/scenes` includes this file, so it uses only the standard library.
 
 use std::process::{Command, Stdio};
 use std::{fs, io};

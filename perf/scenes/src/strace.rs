@@ -1,1 +1,0 @@
-../../src/bench/failover/strace.rs
