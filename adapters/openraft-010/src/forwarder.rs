@@ -12,7 +12,7 @@ use openraft::{Raft, ReadPolicy};
 use raftwire_openraft_core::BoxError;
 use raftwire_openraft_core::internal::{Answers, BoxFuture, Local, NotWritten, ReadMark, Written};
 
-raftwire_openraft_core::define_forwarder!(Ten);
+raftwire_openraft_core::define_forwarder!(Ten, RaftTypes);
 
 /// The raft of this node.
 pub(crate) struct Own<C: RaftTypes, S: RaftStateMachine<C>>(pub(crate) Raft<C, S>);

@@ -1,12 +1,10 @@
 //! Ids, payloads, nodes and the data of snapshots.
 
 use bytes::Bytes;
-use openraft::{BasicNode, EmptyNode, NodeInfo};
+use openraft::NodeInfo;
 use raftwire::MemberId;
-use raftwire::transport::SnapshotBody;
 use raftwire_openraft_core::{BoxError, Format, Raw, internal};
 use std::fmt;
-use std::io::{self, Cursor, Read};
 
 /// Returns the id that a node has in the transport.
 ///

@@ -3,14 +3,13 @@
 use crate::types::RaftTypes;
 use crate::wire::Nine;
 use openraft::impls::OneshotResponder;
-use openraft::raft::ClientWriteResponse;
 use openraft::{LogId, Raft, ServerState};
 use raftwire_openraft_core::BoxError;
 use raftwire_openraft_core::internal::{Answers, BoxFuture, Local, NotWritten, ReadMark, Written};
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use tokio::sync::Mutex;
 
-raftwire_openraft_core::define_forwarder!(Nine);
+raftwire_openraft_core::define_forwarder!(Nine, RaftTypes);
 
 /// The raft of this node.
 pub(crate) struct Own<C: RaftTypes> {

@@ -2,13 +2,9 @@
 
 use crate::network::Network;
 use crate::types::{NodeAddress, RaftTypes, nodes};
-use raftwire::raftpb::Message;
-use raftwire::transport::{PeerUrl, Transport, TransportConfig, TransportError};
-use raftwire::{ClusterId, GroupId};
+use raftwire::GroupId;
 use raftwire_openraft_core::internal::{Codec, Coder, Link};
-use raftwire_openraft_core::{Format, HostConfig, Raw};
-use std::io;
-use std::net::{TcpListener, ToSocketAddrs};
+use raftwire_openraft_core::{Format, Raw};
 
 raftwire_openraft_core::define_host!();
 

@@ -1,9 +1,6 @@
 //! What the network needs to know of an application's types.
 
-use bytes::Bytes;
-use openraft::{BasicNode, EmptyNode, Entry, RaftTypeConfig};
-use raftwire::transport::SnapshotBody;
-use std::io::{self, Cursor, Read};
+use openraft::{Entry, RaftTypeConfig};
 
 /// The types that a network can carry. It is implemented for every `declare_raft_types!` that keeps the default `Entry`.
 pub trait RaftTypes: RaftTypeConfig<Entry = Entry<Self>> {}
