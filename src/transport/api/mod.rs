@@ -61,7 +61,7 @@ use tokio::time::timeout;
 /// All clones are the same transport. Dropping the last one closes all connections at once.
 /// [`stop`](Self::stop) writes queued messages first. A [`MessageHandler`] that holds a clone prevents the
 /// drop, so the embedder must call `stop`.
-pub struct Transport<M> {
+pub struct Transport<M = crate::raftpb::Message> {
     pub(crate) config: Arc<TransportConfig>,
     pub(crate) peers: Arc<Peers>,
     pacer: Arc<Pacer>,

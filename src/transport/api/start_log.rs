@@ -15,10 +15,11 @@ pub(super) fn log_start(
     config: &TransportConfig,
     peers: Arc<Peers>,
 ) -> impl Future<Output = ()> + use<> {
+    let address = config.urls.first().map(tracing::field::display);
     info!(
         id = %config.names.of(config.id),
         cluster = config.cluster.0,
-        address = config.urls.first().map(tracing::field::display),
+        address,
         has_secret = config.has_secret(),
         has_tls = config.has_tls(),
         version = env!("CARGO_PKG_VERSION"),
