@@ -66,7 +66,6 @@ mod old_network;
 mod order;
 mod proposals;
 mod replicas;
-mod serial;
 
 pub use calls::{Reply, answer_calls};
 pub use declare::{Drives, RaftCrate};

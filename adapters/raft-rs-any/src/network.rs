@@ -14,7 +14,7 @@ use raftwire::transport::{
 use raftwire::{GroupId, MemberId};
 use std::marker::PhantomData;
 use std::mem::take;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::{fmt, io};
 use tokio::runtime::Handle;
 
@@ -75,11 +75,23 @@ impl<R: RaftCrate> Network<R> {
     /// never counts as old. Until the first dial of a peer has ended, up to 4 MiB of its messages wait.
     /// `send` also gets the messages for hosts that the transport does not know, such as the old leader of a new node.
     ///
-    /// `send` gets one message at a time, and may change the state that it owns. It must not block. It cannot borrow,
-    /// because a task passes on the messages that have waited.
+    /// `send` runs under a lock, so it may change the state that it owns. It must neither block nor send on this network.
+    /// It cannot borrow, because a task passes on the messages that have waited.
     /// The old network goes on reporting its own losses and snapshots to raft-rs, and its server goes on receiving.
     #[must_use]
-    pub fn with_old_network(self, send: impl FnMut(R::Message) + Send + 'static) -> Self {
+    pub fn with_old(self, send: impl FnMut(R::Message) + Send + 'static) -> Self {
+        let send = Mutex::new(send);
+        self.divert_to(move |message| send.lock().unwrap_or_else(PoisonError::into_inner)(message))
+    }
+
+    /// Does what [`with_old`](Self::with_old) does, but calls `send` without a lock.
+    #[deprecated = "use `with_old`, whose function need not be `Fn` or `Sync`"]
+    #[must_use]
+    pub fn with_old_network(self, send: impl Fn(R::Message) + Send + Sync + 'static) -> Self {
+        self.divert_to(send)
+    }
+
+    fn divert_to(self, send: impl Fn(R::Message) + Send + Sync + 'static) -> Self {
         self.transport.detect_old_peers();
         Self { old: Some(Arc::new(OldNetwork::new(send))), ..self }
     }

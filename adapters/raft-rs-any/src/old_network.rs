@@ -4,7 +4,6 @@
 //! request for a vote would be lost, and the election would take another timeout.
 
 use crate::message::Fields;
-use crate::serial::Serial;
 use crate::{Network, RaftCrate, WireMessage};
 use raftwire::MemberId;
 use raftwire::raftpb::{Head, MessageType, RaftMessage};
@@ -21,7 +20,7 @@ const WAITING_BYTES_MAX: usize = 4 << 20;
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
 pub(crate) struct OldNetwork<R: RaftCrate> {
-    send: Serial<R::Message>,
+    send: Box<dyn Fn(R::Message) + Send + Sync>,
     /// Each entry has a task that empties and removes it.
     waiting: Mutex<BTreeMap<MemberId, Waiting>>,
     /// This node's last answer to a heartbeat, if it took the old network.
@@ -35,8 +34,8 @@ struct Waiting {
 }
 
 impl<R: RaftCrate> OldNetwork<R> {
-    pub(crate) fn new(send: impl FnMut(R::Message) + Send + 'static) -> Self {
-        Self { send: Serial::new(send), waiting: Mutex::default(), old_answer: Mutex::default() }
+    pub(crate) fn new(send: impl Fn(R::Message) + Send + Sync + 'static) -> Self {
+        Self { send: Box::new(send), waiting: Mutex::default(), old_answer: Mutex::default() }
     }
 
     /// Returns the message if the caller is to send it with raftwire.
@@ -65,7 +64,7 @@ impl<R: RaftCrate> OldNetwork<R> {
             }
         } else if is_old != Some(false) {
             drop(waiting);
-            self.send.call(message);
+            (self.send)(message);
         } else {
             return Some(message);
         }
@@ -87,7 +86,7 @@ impl<R: RaftCrate> OldNetwork<R> {
             let (message_type, term) = (MessageType::APP_RESP, sent.term);
             let head = Head { message_type, to, from, term, ..Head::default() };
             let fields = Fields { head, ..Fields::default() };
-            self.send.call(R::from_wire(WireMessage::join(fields, std::iter::empty())));
+            (self.send)(R::from_wire(WireMessage::join(fields, std::iter::empty())));
         }
     }
 
@@ -98,7 +97,7 @@ impl<R: RaftCrate> OldNetwork<R> {
             let burst = transport.burst();
             for message in messages {
                 match transport.is_presumed_old(host) {
-                    Some(true) => self.send.call(R::from_wire(message)),
+                    Some(true) => (self.send)(R::from_wire(message)),
                     Some(false) => network.send_wire(&burst, host, &message, false),
                     None => network.inbox.report_unsent(&message.head()),
                 }

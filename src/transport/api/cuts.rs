@@ -28,7 +28,7 @@ impl<M: TransportMessage> Transport<M> {
     }
 
     /// [Cuts](Self::cut_peer) all present peers and remotes. Their messages are dropped, and do not wait for [`resume`](Self::resume).
-    #[deprecated = "this drops messages instead of holding them. Use `cut_to` for each peer"]
+    #[deprecated = "this drops messages instead of holding them. Use `cut_peer` for each peer"]
     pub fn pause(&self) {
         self.peers.receivers().iter().for_each(|peer| peer.set_cut(Cut::Both));
     }

@@ -21,7 +21,7 @@ fn start(
     change: impl FnOnce(&mut TransportConfig),
 ) -> (Host, mpsc::Receiver<Message>, TcpListener) {
     let (mut host, (sender, old)) = (Host::start(1, change), mpsc::channel());
-    host.network = host.network.with_old_network(move |message| drop(sender.send(message)));
+    host.network = host.network.with_old(move |message| drop(sender.send(message)));
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     host.network.set_peer(2, listener.local_addr().unwrap()).unwrap();
     (host, old, listener)
@@ -112,12 +112,21 @@ async fn leaves_an_unknown_host_to_the_old_network() {
 #[tokio::test]
 async fn the_old_network_may_own_state_that_is_not_sync() {
     let ((sender, counts), mut count) = (mpsc::channel(), std::cell::Cell::new(0));
-    let network = Host::<Build>::start(1, |_| ()).network.with_old_network(move |_| {
+    let network = Host::<Build>::start(1, |_| ()).network.with_old(move |_| {
         *count.get_mut() += 1;
         sender.send(count.get()).unwrap();
     });
     network.send([3, 4].map(|to| message(MsgHeartbeat, 1, to)));
     assert_eq!(Vec::from_iter(counts.try_iter()), [1, 2]);
+}
+
+#[tokio::test]
+#[expect(deprecated, reason = "the released method must keep working")]
+async fn the_method_without_a_lock_still_reaches_the_old_network() {
+    let ((sender, old), network) = (mpsc::channel(), Host::<Build>::start(1, |_| ()).network);
+    let network = network.with_old_network(move |message| drop(sender.send(message)));
+    network.send([message(MsgHeartbeat, 1, 3)]);
+    assert_eq!(old.try_recv().unwrap().to, 3);
 }
 
 #[tokio::test]

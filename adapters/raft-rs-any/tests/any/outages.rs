@@ -100,7 +100,7 @@ async fn another_dialect_is_named() {
 #[tokio::test]
 async fn a_node_on_the_old_network_is_reachable_while_its_server_answers() {
     let (port, (sender, old)) = (ReservedPort::new(), mpsc::channel());
-    let network = without_port(|_| ()).with_old_network(move |message| drop(sender.send(message)));
+    let network = without_port(|_| ()).with_old(move |message| drop(sender.send(message)));
     let server = old_server(&TcpListener::bind(port.address()).unwrap());
     network.set_peer(26, port.address()).unwrap();
     assert!(until_status(&network, |it| it.is_reachable == Some(true)).await.is_old);
@@ -121,7 +121,7 @@ async fn a_node_on_the_old_network_is_reachable_while_its_server_answers() {
 #[tokio::test]
 async fn a_closed_port_of_its_own_says_nothing_about_an_old_node() {
     let (host, port) = (Host::<Build>::start(1, |_| ()), ReservedPort::new());
-    let network = host.network.with_old_network(drop);
+    let network = host.network.with_old(drop);
     network.set_peer(26, port.address()).unwrap();
     assert_eq!(until_status(&network, |it| it.is_old).await.is_reachable, None);
 }
@@ -129,7 +129,7 @@ async fn a_closed_port_of_its_own_says_nothing_about_an_old_node() {
 #[tokio::test]
 async fn a_node_that_has_run_raftwire_is_unreachable_once_its_own_port_closes() {
     let (host, port) = (Host::<Build>::start(1, |_| ()), ReservedPort::new());
-    let network = host.network.with_old_network(drop);
+    let network = host.network.with_old(drop);
     let peer = Host::<Build>::on(TcpListener::bind(port.address()).unwrap(), 26, |_| ());
     network.set_peer(26, port.address()).unwrap();
     until_status(&network, |it| it.is_reachable == Some(true)).await;
@@ -144,7 +144,7 @@ async fn a_proxy_without_its_server_is_neither_reachable_nor_misconfigured() {
     let _proxy = http_server(&listener, b"HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\n\r\n");
     for network in [
         without_port(|_| ()),
-        without_port(|_| ()).with_old_network(drop),
+        without_port(|_| ()).with_old(drop),
         without_port(|it| it.secret = Some(Secret::new("right".repeat(8)))),
     ] {
         network.set_peer(26, listener.local_addr().unwrap()).unwrap();
@@ -165,7 +165,7 @@ async fn another_server_at_the_address_is_a_wrong_setting() {
 #[tokio::test]
 async fn an_old_node_stays_reachable_while_its_second_address_is_closed() {
     let (listener, closed) = (TcpListener::bind("127.0.0.1:0").unwrap(), ReservedPort::new());
-    let (network, _server) = (without_port(|_| ()).with_old_network(drop), old_server(&listener));
+    let (network, _server) = (without_port(|_| ()).with_old(drop), old_server(&listener));
     let urls = [listener.local_addr().unwrap(), closed.address()];
     let urls = urls.map(|it| format!("http://{it}").parse().unwrap());
     network.transport().set_peer(MemberId(26), &urls).unwrap();

@@ -111,7 +111,7 @@ fn step_4(id: u64, options: &Options, node: Node, listener: TcpListener) -> Resu
     let deliver = move |input| drop(events.send(Event::Input(input)));
     let network = Network::<MyRaft>::start(settings, &Handle::current(), deliver)?;
     let old = OldNetwork::start(&options.addresses, node.events())?;
-    let network = network.with_old_network(move |message| old.send(message));
+    let network = network.with_old(move |message| old.send(message));
     let incoming = network.transport().share(listener)?;
     for (peer, address) in &options.addresses {
         network.set_peer(*peer, address)?;

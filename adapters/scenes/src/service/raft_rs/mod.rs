@@ -56,7 +56,7 @@ pub(super) fn start(setup: &Setup, disks: &[Disk]) -> Result<Vec<Box<dyn Replica
                 let deliver = move |input| drop(requests.send(Request::Input(input)));
                 let mut network = Network::new(transport, GroupId(group), &runtime, deliver);
                 if setup.has_tonic {
-                    network = network.with_old_network(move |message| plain.send(message));
+                    network = network.with_old(move |message| plain.send(message));
                 }
                 router.insert(GroupId(group), network.handler());
                 Way::Raftwire(network)

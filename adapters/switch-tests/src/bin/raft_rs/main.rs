@@ -37,7 +37,7 @@ async fn main() -> Result<(), BoxError> {
     config.secret = Some(Secret::new(secret));
     let deliver = move |input| drop(sender.send(Request::Input(input)));
     let network = Network::<MyRaft>::start(config, &Handle::current(), deliver)?;
-    let network = network.with_old_network(move |message| old.send(message));
+    let network = network.with_old(move |message| old.send(message));
     let incoming = network.transport().share(listener)?;
     for (id, address) in &options.addresses {
         network.set_peer(*id, address)?;
