@@ -87,7 +87,7 @@ pub(crate) struct Args {
     #[arg(long, global = true, value_name = "PCT", default_value_t = 10.0, requires = "compare")]
     threshold: f64,
 
-    /// Print all tables, the settings and each goal [default: one screen, or the tables of the
+    /// Print all tables, the settings and each bound [default: one screen, or the tables of the
     /// command]
     #[arg(long, global = true, conflicts_with = "json")]
     verbose: bool,

@@ -138,11 +138,6 @@ fn measures_commits_and_their_phases() {
     phases.clone().for_each(check_phases);
     let ours = commits.iter().filter(|row| row["contender"] == "raftwire");
     assert_eq!([ours.count(), phases.count(), limits.len()], [rows.len().min(4); 3]);
-
-    // Nothing is decided without etcd.
-    let verdicts = list(&report, "verdicts");
-    assert!(verdicts.len() > 8);
-    assert!(verdicts.iter().all(|verdict| verdict["outcome"] == "no_figure"));
 }
 
 fn check_commit(row: &Value) {
@@ -237,7 +232,7 @@ fn measures_a_cluster_through_its_api() {
 
 /// Checks a report that was measured with `--round-trip=20ms`. Returns the rows that have a latency.
 fn far_rows(report: &Value) -> Vec<&Value> {
-    assert!(list(report, "verdicts").is_empty(), "the goals are for loopback");
+    assert!(list(report, "verdicts").is_empty(), "the bounds are for loopback");
     for row in list(report, "rows") {
         assert!(text(row, "input").contains(", 20ms round trip"), "{row}");
         assert_eq!(row["distance"]["round_trip_us"], 20_000, "{row}");

@@ -220,24 +220,14 @@ mod tests {
     use crate::bench::report::row::tests::row;
 
     #[test]
-    fn the_goal_is_half_of_what_tonic_adds_to_bare_raft() {
-        let judge = |ours, tonic| {
+    fn a_share_compares_what_two_networks_add_to_bare_raft() {
+        let shares = |ours, tonic| {
             let cpus = [(OURS, ours), (TONIC, tonic), (BARE_SOCKET, 12.0), (BARE_RAFT, 10.0)];
-            let mut rows =
-                cpus.map(|(name, cpu)| Row { part: Part::Embed, ..row(RAFT_RS, name, &CPU, cpu) });
+            let mut rows = cpus.map(|(name, cpu)| row(RAFT_RS, name, &CPU, cpu));
             set_shares(&mut rows);
-            let mut report = Report { rows: rows.to_vec(), ..Report::default() };
-            report.conclude();
-            let mut lines = report.verdicts.iter().map(|verdict| verdict.line(true));
-            let line =
-                lines.find(|line| line.starts_with(RAFT_RS) && line.contains(TONIC)).unwrap();
-            (
-                rows.map(|row| row.value(&SHARE_OF_TONIC)),
-                line.rsplit(": ").next().unwrap().to_owned(),
-            )
+            rows.map(|row| row.value(&SHARE_OF_TONIC))
         };
-        assert_eq!(judge(14.0, 18.0), ([Some(0.5), Some(1.0), Some(0.25), None], "met".to_owned()));
-        assert_eq!(judge(14.1, 18.0).1, "NOT MET");
-        assert_eq!(judge(14.0, 9.0), ([None; 4], "not decided".to_owned()));
+        assert_eq!(shares(14.0, 18.0), [Some(0.5), Some(1.0), Some(0.25), None]);
+        assert_eq!(shares(14.0, 9.0), [None; 4]);
     }
 }

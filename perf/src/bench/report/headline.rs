@@ -1,4 +1,4 @@
-//! The headline of a report, and its sentences on the goals and the machine.
+//! The headline of a report, and its sentences on the bounds and the machine.
 
 use super::Report;
 use super::row::{
@@ -57,14 +57,14 @@ fn headline(rows: &[Row]) -> Option<String> {
     candidates.into_iter().rev().max_by_key(|(rank, _)| *rank).map(|(_, words)| words)
 }
 
-/// Returns a sentence that says how many of the measured goals are met.
-pub(super) fn goals(report: &Report) -> Option<String> {
+/// Returns a sentence that says how many of the measured bounds are met.
+pub(super) fn bounds(report: &Report) -> Option<String> {
     let count = |outcome| report.verdicts.iter().filter(|it| it.outcome == outcome).count();
     match (count(Outcome::Met), count(Outcome::NotMet)) {
         (0, 0) => None,
-        (1, 0) => Some("The measured goal is met.".to_owned()),
-        (met, 0) => Some(format!("All {met} measured goals are met.")),
-        (met, missed) => Some(format!("{met} of {} measured goals are met.", met + missed)),
+        (1, 0) => Some("The measured bound is met.".to_owned()),
+        (met, 0) => Some(format!("All {met} measured bounds are met.")),
+        (met, missed) => Some(format!("{met} of {} measured bounds are met.", met + missed)),
     }
 }
 
@@ -129,12 +129,12 @@ mod tests {
     }
 
     #[test]
-    fn counts_only_the_goals_that_were_measured() {
+    fn counts_only_the_bounds_that_were_measured() {
         let mut report = report();
-        assert_eq!(goals(&report).unwrap(), "All 3 measured goals are met.");
+        assert_eq!(bounds(&report).unwrap(), "The measured bound is met.");
         report.verdicts[0].outcome = Outcome::NotMet;
-        assert_eq!(goals(&report).unwrap(), "2 of 3 measured goals are met.");
+        assert_eq!(bounds(&report).unwrap(), "0 of 1 measured bounds are met.");
         report.verdicts.clear();
-        assert_eq!(goals(&report), None);
+        assert_eq!(bounds(&report), None);
     }
 }

@@ -1,7 +1,7 @@
 //! The report as one HTML file without scripts and without anything from elsewhere.
 
 use super::answer::{Answer, CONTENDERS, LIMIT_NOTE, answers};
-use super::headline::{doubt, goals, title};
+use super::headline::{bounds, doubt, title};
 use super::row::{
     Better, CPU, ETCD, LIMIT, Measure, OURS, P50, PHASES, PHASES_MEAN, PLAIN, RATE, Row, TIME,
     TONIC, TRACED, operations,
@@ -28,7 +28,7 @@ pub(super) fn page(report: &Report, change: Option<&Comparison>) -> String {
         body += &details(&left_out, &unclear);
     }
     let verdicts = report.verdicts.iter().map(|verdict| verdict.line(report.is_reliable()));
-    body += &details(&goals(report).unwrap_or_else(|| "Goals".to_owned()), &list(verdicts));
+    body += &details(&bounds(report).unwrap_or_else(|| "Bounds".to_owned()), &list(verdicts));
     for part in report.rows.chunk_by(|a, b| a.part == b.part) {
         let name = format!("{:?}", part[0].part);
         body += &details(&format!("{name}: pictures"), &pictures(part));

@@ -5,7 +5,6 @@
 
 mod answer;
 mod compare;
-mod goal;
 mod headline;
 mod html;
 mod loss;

@@ -1,7 +1,7 @@
 //! The report as text: one screen, the tables of one part, or everything.
 
 use super::answer::{Answer, CONTENDERS, LIMIT_NOTE, answers};
-use super::headline::{doubt, goals, title};
+use super::headline::{bounds, doubt, title};
 use super::row::{ETCD, Row};
 use super::table::{Detail, figure, tables, wrapped};
 use super::{Comparison, Report, loss};
@@ -88,10 +88,10 @@ impl Report {
         let hint = match view {
             View::Answers if has_etcd => "--verbose shows all figures.",
             View::Answers => "--verbose shows all figures, and --against etcd adds etcd.",
-            View::Tables => "--verbose shows the settings, and each goal.",
+            View::Tables => "--verbose shows the settings, and each bound.",
             View::Everything => "",
         };
-        lines.push(format!("{} {hint}", goals(self).unwrap_or_default()));
+        lines.push(format!("{} {hint}", bounds(self).unwrap_or_default()));
         lines.extend(doubt(self));
         lines.iter().map(|line| wrapped(line)).collect()
     }
@@ -176,7 +176,7 @@ mod tests {
                 .map(|view| report.text(view, None).contains(words))
         };
         assert_eq!(has("RATIOS"), [false, true, true]);
-        assert_eq!(has("goal at least"), [false, false, true]);
+        assert_eq!(has("bound at most"), [false, false, true]);
         assert_eq!(has("Note: a < b"), [true; 3]);
     }
 

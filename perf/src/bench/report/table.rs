@@ -211,7 +211,7 @@ fn note(part: Part, operation: &str) -> &'static str {
              says \"service\" or \"fsync\". \"bare raft\" has all \
              nodes on one thread and no network, so its CPU time is that of the library itself. \
              Above raft: what a network adds to that time. Share: the same, divided by what tonic \
-             adds. The goal is a share of at most 0.5. \"bare socket\" shows the least that sockets cost."
+             adds. \"bare socket\" shows the least that sockets cost."
         }
         Part::Failover => {
             "What the clients of the two other members notice. The input is the fault of the leader. \
