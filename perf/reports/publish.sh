@@ -1,32 +1,55 @@
 #!/usr/bin/env bash
-# Writes the figures of all reports in this folder into README.md, docs/results.md, docs/speed.svg and tables.md.
+# Measures the reports of this folder, and writes their figures into README.md, docs/results.md and docs/speed.svg.
 #
-#     publish.sh [perf/reports/NAME.json...]
+#     publish.sh [NAME...]
 #
-# Of reports that differ only in their date, it takes the one that is named, or else the newest.
-# A file without a date counts only if it is named.
-# RAFTWIRE may name a built command `raftwire` of this checkout.
+# Without a NAME, such as `failover`, it measures all reports. If one fails, its older file stays, and the others still run.
 set -euo pipefail
-cd "$(dirname "$0")/../.."
-reports=(perf/reports/[0-9][0-9][0-9][0-9]-??-??*.json "$@") replace=(perf/reports/*-replace.txt)
-[ -f "${replace[-1]}" ] || { echo "publish.sh: perf/reports needs a DATE-replace.txt" >&2 && exit 1; }
-new=$(mktemp -d)
-trap 'rm -r "$new"' EXIT
+cd -P "$(dirname "$0")/../.."
+last_release=c4b7061d
+target=${CARGO_TARGET_DIR:-target}
+raftwire=$target/release/raftwire
+release="--last-release $target/$last_release/bin/raftwire"
 
-read -r -a raftwire <<<"${RAFTWIRE:-cargo run --quiet -p raftwire-perf --bin raftwire --}"
-# Only the command knows what a loss is. It writes each report again, with the same measurements and today's losses.
-for report in "${reports[@]}"; do
-    "${raftwire[@]}" bench --from "$report" --json >"$new/report"
-    cp "$new/report" "$report"
+embed='embed --repetitions 7 --duration 600ms'
+service='embed --repetitions 7 --duration 1s --service'
+client='client --against etcd --no-tmpfs'
+declare -A options=(
+    [codec]='codec --against etcd --shape 1x64,64x1KiB'
+    [stream]="stream --against etcd --shape 1x256,64x1KiB,1x1MiB $release"
+    [service]=$service
+    [service-follower]="$service --at-follower"
+    [embed]="$embed --proposers 1,256"
+    [embed-packed]="$embed --proposers 256 --pack"
+    [embed-follower]="$embed --proposers 256 --at-follower"
+    [put]="$client --operation put --clients 1,256 $release"
+    [put-1MiB]="$client --operation put --clients 4 --value-bytes 1048576 $release"
+    [range]="$client --operation range --clients 256 $release"
+    [kubernetes]="$client --operation kubernetes --clients 64 $release"
+    [distance]="$client --operation put,keep-alive --clients 1 --round-trip 40ms"
+    [compression]="$client --operation kubernetes --clients 64 --objects 2000 --values pods --compression --bandwidth 20Mbit --round-trip 2ms"
+    [restart]="database --against etcd --objects 500000 --cold $release"
+    [failover]='failover --against etcd --fault kill --fault pause --fault hung-log --plot docs/failover.svg'
+)
+[ $# -gt 0 ] || set -- "${!options[@]}"
+for name; do
+    [ -n "${options[$name]:-}" ] || { echo "publish.sh: there is no report '$name'. Choose from: ${!options[*]}" >&2 && exit 2; }
 done
 
-# render PROGRAM OPTION...: runs a jq program of this folder on all reports.
-render() { jq -n -r -L perf/reports "${@:2}" -f "perf/reports/$1" "${reports[@]}"; }
-render pages.jq -j --rawfile page README.md >"$new/README.md"
-render pages.jq -j --rawfile page docs/results.md >"$new/results.md"
-render speed.jq >"$new/speed.svg"
-render tables.jq --slurpfile released <(cat perf/reports/last-release/*.json) --arg replace "${replace[-1]##*/}" >"$new/tables.md"
-# No document changes unless all of them could be rendered.
-for file in README.md docs/results.md docs/speed.svg perf/reports/tables.md; do
-    cp "$new/${file##*/}" "$file"
+cargo build --quiet --locked --release -p raftwire-perf -p raftwire-embedded
+[ -x "$target/$last_release/bin/raftwire" ] ||
+    cargo install --quiet --locked --git "file://$PWD" --rev "$last_release" --root "$target/$last_release" --target-dir "$target/$last_release" raftwire-perf
+# If etcd's programs do not build, the command measures without them, and succeeds. A short run shows that first.
+[[ $("$raftwire" bench codec --against etcd --shape 1x64 --duration 5ms --json) == *'"contender":"etcd '* ]] ||
+    { echo "publish.sh: etcd's programs do not build. They need Go and a Go module proxy" >&2 && exit 1; }
+
+failed=()
+for name; do
+    echo "measuring $name"
+    read -r -a arguments <<<"${options[$name]}"
+    report=$("$raftwire" bench "${arguments[@]}" --full --json) || { failed+=("$name") && continue; }
+    # The paths in a published report are relative to the checkout.
+    printf '%s\n' "${report//"$PWD/"}" >"perf/reports/$name.json"
 done
+"$raftwire" bench-publish .
+[ ${#failed[@]} -eq 0 ] || { echo "publish.sh: these reports failed: ${failed[*]}. Name them to measure them again" >&2 && exit 1; }

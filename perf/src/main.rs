@@ -11,6 +11,7 @@ mod streams;
 mod svg;
 
 use clap::{Parser, Subcommand};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 /// Benchmarks raftwire, runs clusters, and prints, writes and records the streams between members.
@@ -36,6 +37,11 @@ enum Command {
     /// A raft of another library. It runs the program `raftwire-embedded`, as `bench embed` does
     #[command(hide = true)]
     BenchEmbedded,
+    /// Writes the figures of a checkout's reports into its manual, for `perf/reports/publish.sh`
+    #[command(hide = true)]
+    BenchPublish {
+        checkout: PathBuf,
+    },
     Inspect(streams::InspectArgs),
     Craft(streams::CraftArgs),
     Tap(streams::TapArgs),
@@ -54,6 +60,7 @@ fn main() -> ExitCode {
         Command::BenchMember => bench::run_member(),
         Command::BenchDatabase => bench::run_database(),
         Command::BenchEmbedded => bench::run_embedded(),
+        Command::BenchPublish { checkout } => bench::report::publish::run(&checkout),
         Command::Inspect(args) => streams::inspect(args),
         Command::Craft(args) => streams::craft(&args),
         Command::Tap(args) => streams::tap(args),

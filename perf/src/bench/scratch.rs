@@ -34,6 +34,10 @@ pub(crate) struct Folders {
     /// A folder on a tmpfs, which is measured too [default: /dev/shm, if it is a tmpfs]
     #[arg(long, value_name = "DIR")]
     tmpfs: Option<PathBuf>,
+
+    /// Measure only on the disk
+    #[arg(long, conflicts_with = "tmpfs")]
+    no_tmpfs: bool,
 }
 
 impl Folders {
@@ -44,6 +48,9 @@ impl Folders {
         notes: &mut Vec<String>,
     ) -> Result<Vec<Place>, BenchError> {
         let mut places = vec![(DISK, folder_on_disk(self.disk.as_deref())?)];
+        if self.no_tmpfs {
+            return Ok(places);
+        }
         let folder = self.tmpfs.clone().unwrap_or_else(|| "/dev/shm".into());
         let found =
             expect_medium(&folder, TMPFS).and_then(|()| expect_room(&folder, members.into(), 0));
@@ -204,6 +211,13 @@ pub(crate) fn remove_on_signals() -> Result<(), BenchError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn leaves_out_the_tmpfs_on_request() {
+        let folders = Folders { no_tmpfs: true, ..Folders::default() };
+        let places = folders.places(3, &mut Vec::new()).unwrap();
+        assert!(matches!(places[..], [(DISK, _)]), "{places:?}");
+    }
 
     #[test]
     fn refuses_a_folder_that_is_no_tmpfs() {

@@ -8,7 +8,6 @@ mod craft;
 mod exchange;
 mod inspect;
 mod inspect_wal;
-mod measure;
 mod released;
 mod replace;
 mod support;

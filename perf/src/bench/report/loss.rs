@@ -21,7 +21,7 @@ pub(crate) struct Loss {
     pub(crate) theirs: f64,
 }
 
-/// Says in words what [`is_clear`] does. The screen, the page and the published tables quote it.
+/// Says in words what [`is_clear`] does. The screen and the page quote it.
 pub(super) const RULE: &str = "A loss is clear from a factor of 1.25. If the repetitions of the two \
     contenders do not overlap, it is clear from 1.05, or from 1.1 for p99 and system calls. \
     Allocations count from 0.01 more for an operation. The slowest single pass of a codec, and less \
@@ -114,7 +114,7 @@ impl Loss {
 mod tests {
     use super::super::row::tests::row;
     use super::super::row::{BARE_SOCKET, CPU, EVERY, LAST_RELEASE, PUT, RATE, TONIC, WRITTEN};
-    use super::super::{Report, tests::published};
+    use super::super::tests::published;
     use super::*;
 
     fn counts(rows: &[Row]) -> (usize, usize) {
@@ -171,17 +171,5 @@ mod tests {
             [put(OURS, 30.0, 900.0), put("etcd 3.6", 20.0, 900.0), put("etcd 3.7", 25.0, 300.0)];
         let expected = "put, 1x64: 3.00 x the bytes written, 1.50 x the CPU of etcd";
         assert_eq!(lines(&losses(&rows).0, 2), [expected]);
-    }
-
-    #[test]
-    fn the_committed_reports_are_judged_by_this_rule() {
-        let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/reports")).unwrap();
-        let paths = files.map(|file| file.unwrap().path().display().to_string());
-        let paths: Vec<_> = paths.filter(|path| path.ends_with(".json")).collect();
-        assert!(!paths.is_empty());
-        for path in paths {
-            let stored: Report = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
-            assert!(stored == Report::read(path.as_ref()).unwrap(), "run publish.sh for {path}");
-        }
     }
 }

@@ -9,6 +9,7 @@ mod headline;
 mod html;
 mod loss;
 mod old;
+pub(crate) mod publish;
 pub(crate) mod row;
 mod screen;
 mod table;

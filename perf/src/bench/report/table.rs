@@ -1,4 +1,4 @@
-//! Tables made from rows, as text and as HTML.
+//! Tables made from rows, as text, as Markdown and as HTML.
 
 use std::fmt;
 
@@ -306,6 +306,12 @@ impl Table {
             row.retain(|_| kept.next() == Some(&true));
         }
         self
+    }
+
+    pub(crate) fn markdown(&self) -> String {
+        let line = |cells: &Vec<String>| format!("| {} |\n", cells.join(" | "));
+        let rows: String = self.groups.iter().flatten().map(line).collect();
+        format!("{}|{}\n{rows}", line(&self.header), "---|".repeat(self.header.len()))
     }
 
     pub(crate) fn html(&self) -> String {
