@@ -37,6 +37,10 @@ pub(crate) struct Budgets {
     ///
     /// A leader with 64 MiB of unapplied entries drops forwarded requests, and their clients would time out.
     pub(super) large_bytes: Allowance,
+    /// The bytes of the large requests that were lost with a leader, and are on their way to the next one.
+    ///
+    /// etcd does not send them again. On a slow link, new requests would time out behind all of them.
+    pub(super) repeated_bytes: Allowance,
     /// The bytes of the large requests that may stay open for any time.
     pub(crate) lasting_bytes: Allowance,
     /// The operations and conditions of the open transactions. Each takes up to 512 bytes.
@@ -72,6 +76,7 @@ impl Budgets {
         Self {
             message_bytes: (256 << 20) / divisor as usize,
             large_bytes: Allowance::new(16 << 20),
+            repeated_bytes: Allowance::new(1 << 20),
             lasting_bytes: Allowance::new((32 << 20) / divisor),
             txn_parts: Allowance::new((1 << 17) / divisor),
             range_mib: Allowance::new(512 / divisor),

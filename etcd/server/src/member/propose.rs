@@ -7,6 +7,7 @@ use crate::error::Error;
 use crate::state::{Proposal, Success, User};
 use raftwire_consensus::{ProposeError, Status};
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -30,7 +31,7 @@ pub(crate) async fn propose(
     let applied = match proposal.encoded_len() {
         ..LARGE_BYTES => {
             let submit = || server.submit(user, proposal.clone());
-            member.in_time(with_leader(server, submit)).await.unwrap_or(Err(ProposeError::Timeout))
+            with_leader(server, deadline_in(member.timeout), submit).await
         }
         bytes => submit_large(member, user.cloned(), proposal, bytes).await,
     };
@@ -43,6 +44,7 @@ pub(crate) async fn propose(
 pub(super) fn explain(error: ProposeError, term: u64, now: &Status) -> Error {
     match error {
         ProposeError::Timeout if now.term != term && now.leader.is_some() => Error::LeaderFailed,
+        ProposeError::Dropped => Error::NeverProposed,
         error => error.into(),
     }
 }
@@ -55,24 +57,30 @@ async fn submit_large(
     bytes: usize,
 ) -> Result<Applied, ProposeError> {
     let (server, room) = (member.server.clone(), member.budgets.large_bytes.clone());
-    let timeout = member.timeout;
+    let (repeats, timeout) = (member.budgets.repeated_bytes.clone(), member.timeout);
     // A new task waits for the budget, for the same reason as in `Permits::run`.
     let mut task = JoinSet::new();
     task.spawn(async move {
         let applied_index = || server.node.with_status(|status| status.applied);
         let (permit, deadline) = wait_in_line(room.take(bytes), timeout, applied_index).await?;
         let term = server.node.with_status(|status| status.term);
-        let applied = async {
-            let submit = || server.submit(user.as_ref(), proposal.clone());
-            let mut applied = pin!(with_leader(&server, submit));
-            tokio::select! {
-                applied = &mut applied => return applied,
-                // The old leader may have lost the request. Others must not wait for its timeout.
-                () = server.node.wait_for(|status| status.term != term) => drop(permit),
-            }
-            applied.await
+        let was_lost = AtomicBool::new(false);
+        let submit = || async {
+            let _turn = if was_lost.load(Relaxed) { Some(repeats.take(bytes).await) } else { None };
+            let before = server.node.with_status(|status| status.term);
+            let applied = server.submit(user.as_ref(), proposal.clone()).await;
+            // A request that has found no leader was not sent. As in etcd, it then waits for no other one.
+            let has_new_leader = |now: &Status| now.term != before && now.leader.is_some();
+            was_lost.store(server.node.with_status(has_new_leader), Relaxed);
+            applied
         };
-        timeout_at(deadline, applied).await.map_err(|_| ProposeError::Timeout)?
+        let mut applied = pin!(with_leader(&server, deadline, submit));
+        tokio::select! {
+            applied = &mut applied => return applied,
+            // The old leader may have lost the request. Others must not wait for its timeout.
+            () = server.node.wait_for(|status| status.term != term) => drop(permit),
+        }
+        applied.await
     });
     task.join_next().await.and_then(Result::ok).unwrap_or(Err(ProposeError::Stopped))
 }
@@ -85,15 +93,13 @@ async fn wait_in_line<T>(
     timeout: Duration,
     applied_index: impl Fn() -> u64,
 ) -> Result<(T, Instant), ProposeError> {
-    // Any longer time could overflow the clock.
-    let timeout = timeout.min(Duration::from_secs(u32::MAX.into()));
-    let (mut permit, mut deadline) = (pin!(permit), Instant::now() + timeout);
+    let (mut permit, mut deadline) = (pin!(permit), deadline_in(timeout));
     loop {
         let before = applied_index();
         let waited = timeout_at(deadline, &mut permit).await;
         let has_advanced = applied_index() != before;
         if has_advanced {
-            deadline = Instant::now() + timeout;
+            deadline = deadline_in(timeout);
         }
         match waited {
             Ok(permit) => return Ok((permit, deadline)),
@@ -103,11 +109,18 @@ async fn wait_in_line<T>(
     }
 }
 
+pub(super) fn deadline_in(timeout: Duration) -> Instant {
+    // Any longer time could overflow the clock.
+    Instant::now() + timeout.min(Duration::from_secs(u32::MAX.into()))
+}
+
 /// Calls `propose` again as long as the request provably has no effect.
 ///
 /// Raft drops it during an election or a handover. It can also be lost when the leader fails.
+/// At the deadline, the error is [`ProposeError::Dropped`] only if no attempt can still take effect.
 pub(super) async fn with_leader<T, F>(
     server: &Server,
+    deadline: Instant,
     propose: impl Fn() -> F,
 ) -> Result<T, ProposeError>
 where
@@ -115,22 +128,28 @@ where
 {
     let mut is_first = true;
     loop {
-        match propose().await {
+        match timeout_at(deadline, propose()).await.map_err(|_| ProposeError::Timeout)? {
             Err(ProposeError::Dropped) => {}
             answer => return answer,
         }
         // A loss is reported only when the next leader is ready. So the first retry needs no pause.
-        if !std::mem::take(&mut is_first) {
-            sleep(RETRY_PAUSE).await;
-        }
-        let may_be_cut_off = !server.node.expects_leader();
-        server.node.wait_for(|status| status.leader.is_some()).await;
-        if may_be_cut_off {
-            // After a cut, the stream from the leader may work before the stream to it. Raft retries a lost read, but not a
-            // lost proposal. So probe the link with a read, and propose even if that times out.
-            let end = Instant::now() + server.node.config().election_timeout();
-            let _ = timeout_at(end, server.node.read()).await;
-        }
+        let found = find_leader(server, !std::mem::take(&mut is_first));
+        timeout_at(deadline, found).await.map_err(|_| ProposeError::Dropped)?;
+    }
+}
+
+/// Waits until a leader can get a proposal.
+async fn find_leader(server: &Server, pauses: bool) {
+    if pauses {
+        sleep(RETRY_PAUSE).await;
+    }
+    let may_be_cut_off = !server.node.expects_leader();
+    server.node.wait_for(|status| status.leader.is_some()).await;
+    if may_be_cut_off {
+        // After a cut, the stream from the leader may work before the stream to it. Raft retries a lost read, but not a
+        // lost proposal. So probe the link with a read, and propose even if that times out.
+        let end = Instant::now() + server.node.config().election_timeout();
+        let _ = timeout_at(end, server.node.read()).await;
     }
 }
 

@@ -20,11 +20,16 @@ fn call<A: Message + Default + 'static>(
     crate::support::call(client, method, request).map_err(|status| status.message().to_owned())
 }
 
+/// Returns whether an election explains the error.
+fn is_open(error: &str) -> bool {
+    ["timed out", "deadline", "leader"].iter().any(|words| error.contains(words))
+}
+
 #[track_caller]
 fn change(client: &Client, method: &'static str, request: impl Message + Clone + 'static) {
     // An election can lose the answer. A repeated request then finds its change done.
     until(method, || match call::<()>(client, method, request.clone()) {
-        Err(error) if error.contains("timed out") || error.contains("leader") => None,
+        Err(error) if is_open(&error) => None,
         Err(error) if !error.contains("already exists") => panic!("{method}: {error}"),
         _ => Some(()),
     });
@@ -57,8 +62,7 @@ fn token(client: &Client, name: &str) -> String {
 fn put(client: &Client, key: &'static str, lease: i64) -> Result<(), String> {
     until("an answer to a put", || {
         let put = call(client, "KV/Put", leased_put(key, lease));
-        let is_open = |error: &String| error.contains("timed out") || error.contains("leader");
-        (!put.as_ref().is_err_and(is_open)).then_some(put)
+        (!put.as_ref().is_err_and(|error| is_open(error))).then_some(put)
     })
 }
 

@@ -21,7 +21,7 @@ fn largest(key: &'static str) -> PutRequest {
 fn put(client: &Client, put: &PutRequest) {
     let count = RangeRequest { key: put.key.clone(), count_only: true, ..Default::default() };
     until("a large put", || match wait(client.put(put.clone())) {
-        Err(status) if status.code() == Code::Unavailable => {
+        Err(status) if matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded) => {
             let found = until("a read", || wait(client.read(count.clone())).ok());
             (found.count == 1).then_some(())
         }

@@ -66,7 +66,11 @@ impl Subject {
         for _ in 0..count {
             match self.model.check(&mut self.user).await {
                 Ok(()) => compared += 1,
-                Err(error) if error.code() == Code::Unavailable => break,
+                Err(error)
+                    if matches!(error.code(), Code::Unavailable | Code::DeadlineExceeded) =>
+                {
+                    break;
+                }
                 // These requests change no role, so the model stays right.
                 Err(_) => {}
             }

@@ -57,6 +57,8 @@ impl Refusal {
 /// Returns whether any call may get this error. `Client` checks that only a member with a bad disk reports an internal one.
 pub(crate) fn is_common(error: &Status) -> bool {
     use Refusal::*;
-    matches!(error.code(), Code::Unavailable | Code::Internal | Code::DataLoss)
-        || matches!(Refusal::of(error), Some(InvalidToken | ChangedUsers | Learner | Busy))
+    matches!(
+        error.code(),
+        Code::Unavailable | Code::DeadlineExceeded | Code::Internal | Code::DataLoss
+    ) || matches!(Refusal::of(error), Some(InvalidToken | ChangedUsers | Learner | Busy))
 }

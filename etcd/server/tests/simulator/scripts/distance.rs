@@ -559,3 +559,36 @@ fn large_writes_that_have_waited_at_a_follower_do_not_hold_up_the_leaders_client
         });
     });
 }
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn large_writes_that_are_lost_with_a_leader_do_not_hold_up_new_writes() {
+    run_seeds(4, |_| {
+        // Each link carries about 1 MB/s.
+        let (latency, window_bytes, value_bytes_max) = (ms(30), 64 << 10, 300_000);
+        let plan = Plan { latency, window_bytes, value_bytes_max, ..Plan::quiet(3) };
+        with_cluster(plan, async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let others = [followers[0].number, followers[1].number];
+            let client = &mut Client { patience: ms(9000), ..Client::at(cluster, others[0]) };
+            split(&[leader.number], &others, async {
+                for _ in 0..40 {
+                    let mut client = Client::at(cluster, others[0]);
+                    let put = plain_put("large", vec![7; value_bytes_max]);
+                    spawn_local(async move { client.command("KV/Put", &put).await });
+                }
+                // This write waits for the election.
+                must_succeed(client, "KV/Put", plain_put("small", "")).await;
+                let (end, mut longest) = (now() + ms(10_000), Duration::ZERO);
+                while now() < end {
+                    let start = now();
+                    must_succeed(client, "KV/Put", plain_put("small", "")).await;
+                    longest = longest.max(now() - start);
+                }
+                assert!(longest < ms(3000), "a small write took {longest:?}");
+                assert!(exists(client, "large").await);
+            })
+            .await;
+        });
+    });
+}

@@ -225,3 +225,26 @@ fn a_stop_takes_7_s_only_with_a_watch_and_a_bare_quorum() {
         });
     }
 }
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn only_a_write_that_has_found_no_leader_may_be_repeated_by_its_client() {
+    run_on_three(SEEDS, "", async |cluster, _| {
+        let host = roles(cluster).1[0];
+        let client = &mut Client { patience: ms(9000), ..Client::at(cluster, host.number) };
+        client.command("KV/Put", &plain_put("ready", "")).await.unwrap();
+        cut(&[1, 2, 3], &[host.number], async {
+            // The member still follows its leader, which gets this write.
+            let error = client.command("KV/Put", &plain_put("sent", "")).await.unwrap_err();
+            assert_eq!(error.code(), Code::Unavailable, "{error}");
+            for bytes in [1, 20_000] {
+                let put = plain_put("unsent", vec![7; bytes]);
+                let error = client.command("KV/Put", &put).await.unwrap_err();
+                assert_eq!(error.code(), Code::DeadlineExceeded, "{error}");
+            }
+        })
+        .await;
+        await_service(cluster, host).await;
+        assert!(exists(client, "sent").await && !exists(client, "unsent").await);
+    });
+}
