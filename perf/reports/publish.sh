@@ -6,7 +6,7 @@
 # Without a NAME, such as `failover`, it measures all reports. If one fails, its older file stays, and the others still run.
 set -euo pipefail
 cd -P "$(dirname "$0")/../.."
-last_release=c4b7061d
+last_release=$(sed -n 's/^released=//p' .ci/lib.sh)
 target=${CARGO_TARGET_DIR:-target}
 raftwire=$target/release/raftwire
 release="--last-release $target/$last_release/bin/raftwire"
@@ -32,16 +32,20 @@ declare -A options=(
     [failover]='failover --against etcd --fault kill --fault pause --fault hung-log --plot docs/failover.svg'
 )
 [ $# -gt 0 ] || set -- "${!options[@]}"
+chosen=
 for name; do
     [ -n "${options[$name]:-}" ] || { echo "publish.sh: there is no report '$name'. Choose from: ${!options[*]}" >&2 && exit 2; }
+    chosen+=" ${options[$name]}"
 done
 
 cargo build --quiet --locked --release -p raftwire-perf -p raftwire-embedded
-[ -x "$target/$last_release/bin/raftwire" ] ||
-    cargo install --quiet --locked --git "file://$PWD" --rev "$last_release" --root "$target/$last_release" --target-dir "$target/$last_release" raftwire-perf
+if [[ $chosen == *--last-release* && ! -x $target/$last_release/bin/raftwire ]]; then
+    cargo install --quiet --locked --git "file://$PWD" --rev "$last_release" --root "$target/$last_release" raftwire-perf
+fi
 # If etcd's programs do not build, the command measures without them, and succeeds. A short run shows that first.
-[[ $("$raftwire" bench codec --against etcd --shape 1x64 --duration 5ms --json) == *'"contender":"etcd '* ]] ||
-    { echo "publish.sh: etcd's programs do not build. They need Go and a Go module proxy" >&2 && exit 1; }
+if [[ $chosen == *--against* && $("$raftwire" bench codec --against etcd --shape 1x64 --duration 5ms --json) != *'"contender":"etcd '* ]]; then
+    echo "publish.sh: etcd's programs do not build. They need Go and a Go module proxy" >&2 && exit 1
+fi
 
 failed=()
 for name; do

@@ -40,6 +40,7 @@ pub(crate) struct Verdict {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Bound {
+    /// The key `at_least`, which only the reports of older releases have.
     AtLeast(f64),
     AtMost(f64),
 }

@@ -161,8 +161,7 @@ impl Published {
 
 /// Writes a metric as `median (lowest–highest)`, in multiples of `unit`.
 ///
-/// The last digit has the magnitude of half the range, but a median has at most three digits.
-/// It has at least two if it begins with 1 or 2, because one digit would distort it.
+/// The last digit has the magnitude of half the range, but a median has two or three digits.
 fn spread(metric: &Metric, unit: f64) -> String {
     let [value, min, max] = [metric.value, metric.min, metric.max].map(|number| number / unit);
     let magnitude = |number: f64| number.log10().floor();
@@ -184,7 +183,7 @@ fn spread(metric: &Metric, unit: f64) -> String {
             .into();
     }
     let size = if value > 0.0 { value } else { max };
-    let last = (magnitude(size) - 2.0).max(magnitude(((max - min) / 2.0).min(size / 3.0)));
+    let last = magnitude((max - min) / 2.0).clamp(magnitude(size) - 2.0, magnitude(size) - 1.0);
     let [value, min, max] = [value, min, max].map(|number| rounded(number, last));
     format!("{value} ({min}–{max})")
 }
@@ -237,7 +236,8 @@ mod tests {
         assert_eq!(written(&[98.12, 98.24, 98.41]), "98.2 (98.1–98.4)");
         assert_eq!(written(&[26_100.0, 32_340.0, 37_200.0]), "32 000 (26 000–37 000)");
         assert_eq!(written(&[610.0, 1290.0, 1320.0]), "1300 (600–1300)");
-        assert_eq!(written(&[0.0, 0.0, 0.004]), "0 (0–0.004)");
+        assert_eq!(written(&[30.2, 34.7, 61.0]), "35 (30–61)");
+        assert_eq!(written(&[0.0, 0.0, 0.004]), "0 (0–0.0040)");
         assert_eq!(
             [0.0, 4.0, 70.0, 1.5, 130.0].map(|it| written(&[it])),
             ["0", "4", "70", "1.5", "130"]

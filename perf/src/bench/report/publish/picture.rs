@@ -21,7 +21,7 @@ const CONTENDERS: [&str; 8] =
 
 pub(super) fn draw(published: &Published) -> Result<String, String> {
     let about = [
-        "Longer is better. Each figure is a median, with the range of its trials.",
+        "Longer is better. Each figure is a median, with the range of its trials. The other networks do not pack.",
         "The service has 64 writers, a log that syncs, and a round trip of 0.5 ms between its nodes.",
     ];
     let mut svg = Svg::new(800.0, 330.0, "Thousands per second", &about.map(str::to_owned));

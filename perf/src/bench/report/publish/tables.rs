@@ -36,7 +36,7 @@ const CLIENTS: &[Line] = &[
 
 #[rustfmt::skip]
 const LAYOUTS: [Layout; 11] = [
-    ("append", "an AppEntries with 64 entries of 1 KiB", &[PLAIN, ETCD], &[
+    ("append", "an AppEntries with 64 entries of 1 KiB", &[BUFFA, PLAIN, ETCD], &[
         ("allocations to encode it", ENCODE, "64x1KiB", &ALLOCATIONS, 1.0),
         ("allocations to decode it", DECODE_COPIED, "64x1KiB", &ALLOCATIONS, 1.0),
         ("µs to encode it", ENCODE, "64x1KiB", &TIME, 1e3),
