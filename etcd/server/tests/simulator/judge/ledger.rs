@@ -157,6 +157,8 @@ impl Ledger {
             (_, Request::Range(_))
             | (Some(KeyNotFound | LeaseNotFound | PermissionDenied | InvalidToken | NoSpace), _) => {
             }
+            // etcd's Go client repeats such a write.
+            _ if error.code() == Code::DeadlineExceeded => {}
             _ => self.unanswered.push(begun),
         }
     }
