@@ -62,13 +62,7 @@ async fn submit_large(
     let mut task = JoinSet::new();
     task.spawn(async move {
         let applied_index = || server.node.with_status(|status| status.applied);
-        let (permit, deadline) = match wait_in_line(room.take(bytes), timeout, applied_index).await
-        {
-            Err(_) if server.node.with_status(|status| status.leader.is_none()) => {
-                return Err(ProposeError::Dropped);
-            }
-            waited => waited?,
-        };
+        let (permit, deadline) = wait_in_line(room.take(bytes), timeout, applied_index).await?;
         let term = server.node.with_status(|status| status.term);
         let was_lost = AtomicBool::new(false);
         let submit = || async {

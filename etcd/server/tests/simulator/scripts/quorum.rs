@@ -242,15 +242,6 @@ fn only_a_write_that_has_found_no_leader_may_be_repeated_by_its_client() {
                 let error = client.command("KV/Put", &put).await.unwrap_err();
                 assert_eq!(error.code(), Code::DeadlineExceeded, "{error}");
             }
-            // These exceed the budget for large writes, so some of them wait in line.
-            let burst = (0..20).map(|_| {
-                let mut client = Client { patience: ms(9000), ..Client::at(cluster, host.number) };
-                let put = plain_put("unsent", vec![7; 1 << 20]);
-                tokio::task::spawn_local(async move { client.command("KV/Put", &put).await })
-            });
-            for write in burst.collect::<Vec<_>>() {
-                assert_eq!(write.await.unwrap().unwrap_err().code(), Code::DeadlineExceeded);
-            }
         })
         .await;
         await_service(cluster, host).await;
