@@ -529,31 +529,47 @@ fn a_far_follower_forwards_many_large_writes_in_one_round_trip() {
     });
 }
 
+const LARGE_PUT_BYTES: usize = 300_000;
+
+/// Returns a plan for three members whose links each carry about 1 MB/s.
+fn slow_links() -> Plan {
+    let (latency, window_bytes) = (ms(30), 64 << 10);
+    Plan { latency, window_bytes, value_bytes_max: LARGE_PUT_BYTES, ..Plan::quiet(3) }
+}
+
+/// Starts `count` large puts at one member, and does not wait for their answers.
+fn start_large_puts(cluster: &'static Cluster, host: u8, count: u32) {
+    for _ in 0..count {
+        let mut client = Client::at(cluster, host);
+        let put = plain_put("large", vec![7; LARGE_PUT_BYTES]);
+        spawn_local(async move { client.command("KV/Put", &put).await });
+    }
+}
+
+/// Makes one small put after the other for `span`, and returns the time of the slowest.
+async fn slowest_small_put(client: &mut Client, span: Duration) -> Duration {
+    let (end, mut longest) = (now() + span, Duration::ZERO);
+    while now() < end {
+        let start = now();
+        must_succeed(client, "KV/Put", plain_put("small", "")).await;
+        longest = longest.max(now() - start);
+    }
+    longest
+}
+
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn large_writes_that_have_waited_at_a_follower_do_not_hold_up_the_leaders_clients() {
     run_seeds(2, |_| {
-        // Each link carries about 1 MB/s.
-        let (latency, window_bytes, value_bytes_max) = (ms(30), 64 << 10, 300_000);
-        let plan = Plan { latency, window_bytes, value_bytes_max, ..Plan::quiet(3) };
-        with_cluster(plan, async |cluster| {
+        with_cluster(slow_links(), async |cluster| {
             let (leader, followers) = roles(cluster);
             let client = &mut Client { patience: ms(9000), ..Client::at(cluster, leader.number) };
             // Slow down the follower's link, so that the leader can replicate each write before the next one arrives.
             network::with(|it| it.delays.insert(followers[0].number, ms(30)));
             hang(followers[0], Area::Log, ms(900));
             must_succeed(client, "KV/Put", plain_put("small", "")).await;
-            for _ in 0..20 {
-                let mut client = Client::at(cluster, followers[0].number);
-                let put = plain_put("large", vec![7; value_bytes_max]);
-                spawn_local(async move { client.command("KV/Put", &put).await });
-            }
-            let (end, mut longest) = (now() + ms(15_000), Duration::ZERO);
-            while now() < end {
-                let start = now();
-                must_succeed(client, "KV/Put", plain_put("small", "")).await;
-                longest = longest.max(now() - start);
-            }
+            start_large_puts(cluster, followers[0].number, 20);
+            let longest = slowest_small_put(client, ms(15_000)).await;
             assert!(longest < ms(1500), "a small write took {longest:?}");
             assert!(exists(client, "large").await);
         });
@@ -564,27 +580,15 @@ fn large_writes_that_have_waited_at_a_follower_do_not_hold_up_the_leaders_client
 #[ignore = "it is slow without optimisation"]
 fn large_writes_that_are_lost_with_a_leader_do_not_hold_up_new_writes() {
     run_seeds(4, |_| {
-        // Each link carries about 1 MB/s.
-        let (latency, window_bytes, value_bytes_max) = (ms(30), 64 << 10, 300_000);
-        let plan = Plan { latency, window_bytes, value_bytes_max, ..Plan::quiet(3) };
-        with_cluster(plan, async |cluster| {
+        with_cluster(slow_links(), async |cluster| {
             let (leader, followers) = roles(cluster);
             let others = [followers[0].number, followers[1].number];
             let client = &mut Client { patience: ms(9000), ..Client::at(cluster, others[0]) };
             split(&[leader.number], &others, async {
-                for _ in 0..40 {
-                    let mut client = Client::at(cluster, others[0]);
-                    let put = plain_put("large", vec![7; value_bytes_max]);
-                    spawn_local(async move { client.command("KV/Put", &put).await });
-                }
+                start_large_puts(cluster, others[0], 40);
                 // This write waits for the election.
                 must_succeed(client, "KV/Put", plain_put("small", "")).await;
-                let (end, mut longest) = (now() + ms(10_000), Duration::ZERO);
-                while now() < end {
-                    let start = now();
-                    must_succeed(client, "KV/Put", plain_put("small", "")).await;
-                    longest = longest.max(now() - start);
-                }
+                let longest = slowest_small_put(client, ms(10_000)).await;
                 assert!(longest < ms(3000), "a small write took {longest:?}");
                 assert!(exists(client, "large").await);
             })
