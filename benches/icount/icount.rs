@@ -106,7 +106,7 @@ fn message_encode(mut sender: Sender<message::Encoder>) -> Sender<message::Encod
 fn filled<D: Decode>(load: &Load, make: impl Fn(CodecConfig) -> D) -> Receiver<D> {
     check(load, &make);
     let mut config = PoolConfig::default();
-    // The block has room for the stream twice, and for the rest at which it counts as full.
+    // The block must hold the stream twice. It needs spare room too, or the decoder would take a new block.
     config.block_bytes = config.block_bytes.max(3 * load.stream.len());
     let mut receiver = Receiver::new(make, Pool::new(config));
     receiver.fill(&mut &load.stream[..]);
@@ -163,7 +163,7 @@ fn msgappv2_in_place(
     receiver
 }
 
-/// The first frame sets the decoder's template, and the second one allocates its list.
+/// Returns a decoder that has read two frames, so that it has the stream's state and a list for entries.
 fn msgappv2_warm(entries: usize, bytes: usize) -> Receiver<msgappv2::Decoder<Message>> {
     let load = Load::app_entries(Shape::new(entries, bytes), 2 + MESSAGES);
     let mut receiver = filled(&load, msgappv2::Decoder::new);
@@ -203,7 +203,7 @@ fn message_decode(
     receiver
 }
 
-/// Frames, and the receiver that gets their memory back.
+/// Decoded frames and their receiver. Dropping a frame returns its memory to the receiver's pool.
 type Decoded<D> = (Vec<Frame<Message>>, Receiver<D>);
 
 fn decoded<D: Decode>(mut receiver: Receiver<D>) -> Decoded<D> {
@@ -242,7 +242,7 @@ fn message_drop(
     decoded
 }
 
-// Measures all from `send` to the handler of the answer, with tokio's share, and without the kernel.
+// Counts the instructions from `send` until the answer reaches the handler. That includes tokio, but not the kernel.
 #[library_benchmark(setup = Exchange::new)]
 #[bench::etcd(false, false)]
 #[bench::duplex(false, true)]

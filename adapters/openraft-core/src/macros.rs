@@ -227,7 +227,7 @@ macro_rules! define_traits {
                 }
             }
 
-            /// The data of a snapshot, as a state machine has it.
+            /// The type in which a state machine stores the contents of a snapshot.
             ///
             /// The ready-made types hold a whole snapshot in memory, so set
             /// [`database_bytes_max`](raftwire::transport::SnapshotLimits::database_bytes_max) with them. For a large snapshot,

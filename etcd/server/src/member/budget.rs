@@ -37,9 +37,9 @@ pub(crate) struct Budgets {
     ///
     /// A leader with 64 MiB of unapplied entries drops forwarded requests, and their clients would time out.
     pub(super) large_bytes: Allowance,
-    /// The bytes of the large requests that were lost with a leader, and are on their way to the next one.
+    /// Limits the bytes of large requests that the member sends again after their leader has failed.
     ///
-    /// etcd does not send them again. On a slow link, new requests would time out behind all of them.
+    /// Without the limit, new requests would time out behind them on a slow link. etcd does not send lost requests again.
     pub(super) repeated_bytes: Allowance,
     /// The bytes of the large requests that may stay open for any time.
     pub(crate) lasting_bytes: Allowance,

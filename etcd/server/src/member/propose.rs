@@ -69,7 +69,8 @@ async fn submit_large(
             let _turn = if was_lost.load(Relaxed) { Some(repeats.take(bytes).await) } else { None };
             let before = server.node.with_status(|status| status.term);
             let applied = server.submit(user.as_ref(), proposal.clone()).await;
-            // A request that has found no leader was not sent. As in etcd, it then waits for no other one.
+            // Only a request that was lost with an old leader needs a permit for its next attempt.
+            // A request that has found no leader was never sent, and etcd sends all such requests at once.
             let has_new_leader = |now: &Status| now.term != before && now.leader.is_some();
             was_lost.store(server.node.with_status(has_new_leader), Relaxed);
             applied

@@ -11,12 +11,14 @@ use super::row::{
 use super::table::figure;
 use Bound::{AtLeast, AtMost};
 
-/// The part, the operation, the input, the metric and its limit. An empty name stands for all.
+/// One bound: the part, operation, input and metric, and the highest allowed value.
+///
+/// An empty operation or input matches every row.
 type Limit = (Part, &'static str, &'static str, &'static Measure, f64);
 
 const LIMITS: [Limit; 6] = [
     (Part::Codec, "", "", &ALLOCATIONS, 0.0),
-    // A pool may still grow to a depth that its queue never had. The longer a run, the less of it.
+    // A pool allocates when its queue gets longer than ever before. So the limit is slightly above 0.
     (Part::Stream, EVERY, "", &ALLOCATIONS, 0.01),
     (Part::Stream, ROUND_TRIP, "", &ALLOCATIONS, 0.01),
     (Part::Stream, EVERY, "64x1KiB", &SYSCALLS, 3.0),
@@ -56,7 +58,7 @@ pub(crate) enum Outcome {
 
 /// Returns the verdicts on the parts that were measured.
 pub(super) fn verdicts(rows: &[Row]) -> Vec<Verdict> {
-    // rustls allocates for each record, and a relay changes the batches.
+    // Rows with TLS have no bounds, because rustls allocates. Rows with a distance have none, because relays change the batch sizes.
     let is_bounded =
         |row: &&Row| row.contender == OURS && row.distance.is_none() && row.medium != TLS;
     let of = |limit: &Limit| {
@@ -71,7 +73,7 @@ fn verdict(&(_, operation, input, measure, limit): &Limit, rows: &[&Row]) -> Ver
     let matches = |wanted: &str, name: &str| wanted.is_empty() || wanted == name;
     let concerned =
         rows.iter().filter(|row| matches(operation, &row.operation) && matches(input, &row.input));
-    // A row without a figure decides: the bound cannot be said to hold there.
+    // A row without a figure counts as the worst, so that a missing measurement cannot meet the bound.
     let badness = |row: &Row| row.value(measure).unwrap_or(f64::INFINITY);
     let worst = concerned.max_by(|a, b| badness(a).total_cmp(&badness(b)));
     let place = match worst {
@@ -127,6 +129,19 @@ mod tests {
     fn only_raftwire_without_tls_has_bounds() {
         let with_tls = Row { medium: TLS.to_owned(), ..row(EVERY, OURS, &RATE, 1.0) };
         assert_eq!(verdicts(&[with_tls, row(EVERY, TONIC, &RATE, 1.0)]), []);
+    }
+
+    #[test]
+    fn a_busy_machine_makes_only_the_timings_of_an_old_report_unreliable() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/report-4.json");
+        let verdicts = super::super::Report::read(path.as_ref()).unwrap().verdicts;
+        let line = |goal: &str, is_reliable| {
+            verdicts.iter().find(|it| it.goal.contains(goal)).unwrap().line(is_reliable)
+        };
+        let rate = "send, 1x64: rate relative to etcd";
+        assert!(line(rate, false).contains("at least 3.00: met, NOT RELIABLE"));
+        assert!(!line(rate, true).contains("NOT RELIABLE"));
+        assert!(!line("allocations", false).contains("NOT RELIABLE"));
     }
 
     #[test]

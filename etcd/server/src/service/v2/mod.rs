@@ -91,7 +91,7 @@ impl V2 {
         let admitted = self.pending.admit(&self.store(), &request)?;
         let applied = propose(&self.member, None, Proposal::V2(request)).await;
         admitted.end();
-        // etcd's v2 API has one error for all timeouts.
+        // etcd's v2 API answers "request timed out" even if the write was never proposed.
         let applied =
             applied.map_err(|it| if it == Error::NeverProposed { Error::Timeout } else { it });
         let (_, Success::V2(answer)) = applied? else { return Err(Error::UnexpectedReply.into()) };

@@ -157,7 +157,7 @@ impl Ledger {
             (_, Request::Range(_))
             | (Some(KeyNotFound | LeaseNotFound | PermissionDenied | InvalidToken | NoSpace), _) => {
             }
-            // etcd's Go client repeats such a write.
+            // A write with this code must have no effect, because etcd's Go client retries it.
             _ if error.code() == Code::DeadlineExceeded => {}
             _ => self.unanswered.push(begun),
         }

@@ -22,8 +22,14 @@ const PICTURE: &str = "docs/speed.svg";
 const BEGIN: &str = "<!-- figures:";
 const END: &str = "<!-- /figures -->";
 
-/// The README names this many losses, and the results this many figures for each load.
-const LARGEST_LOSSES: usize = 4;
+/// The number of loads that the README lists as losses.
+const README_LOSSES_MAX: usize = 4;
+/// The number of metrics that `docs/results.md` names for each load in its list of losses.
+const LOST_METRICS_MAX: usize = 4;
+
+/// The list of losses omits metrics with these prefixes, because they are parts of other metrics or follow from them.
+const DERIVED_METRICS: [&str; 8] =
+    ["leader_", "follower_", "pass_", "cpu_above", "share_", "relayed_per", "round_", "through"];
 
 /// Rewrites the pages and the picture of a checkout. No file changes unless all can be rendered.
 pub(crate) fn run(checkout: &Path) -> ExitCode {
@@ -53,7 +59,7 @@ fn named<E: ToString>(path: &Path) -> impl Fn(E) -> String {
     move |error| format!("{}: {}", path.display(), error.to_string())
 }
 
-/// Replaces the text between each pair of marks.
+/// Replaces the text between each [`BEGIN`] and [`END`] with the block of that name.
 fn fill(page: &str, block: impl Fn(&str) -> Result<String, String>) -> Result<String, String> {
     let mut parts = page.split(BEGIN);
     let mut filled = parts.next().unwrap_or_default().to_owned();
@@ -106,7 +112,7 @@ impl Published {
         found.ok_or_else(|| format!("no report has {operation}, {input}. Run {REPORTS}/publish.sh"))
     }
 
-    /// Returns a contender's figure for the load of `ours`. Of etcd, the better version counts.
+    /// Returns a contender's figure for the same load as the row `ours`. For etcd, it takes the better version.
     fn metric<'a>(&'a self, ours: &'a Row, measure: &Measure, of: &str) -> Option<&'a Metric> {
         if of == OURS { ours.get(measure) } else { best(&self.rows, ours, measure, of) }
     }
@@ -120,14 +126,13 @@ impl Published {
                     ["rate", "time", "p50", "first_read", "gap", "failed"].contains(&metric)
                 };
                 let mut lines = loss::lines(&self.losses(is_speed), 1);
-                lines.truncate(LARGEST_LOSSES);
+                lines.truncate(README_LOSSES_MAX);
                 list(&lines)
             }
             "losses" => {
-                // The other metrics are parts of these, or follow from them.
-                let derived = "leader_ follower_ pass_ cpu_above share_ relayed_per round_ through";
-                let is_own = |metric: &str| !derived.split(' ').any(|it| metric.starts_with(it));
-                list(&loss::lines(&self.losses(is_own), LARGEST_LOSSES))
+                let is_own =
+                    |metric: &str| !DERIVED_METRICS.iter().any(|it| metric.starts_with(it));
+                list(&loss::lines(&self.losses(is_own), LOST_METRICS_MAX))
             }
             _ => tables::table(self, name)?.markdown(),
         })
@@ -139,7 +144,7 @@ impl Published {
         clear.into_iter().filter(|loss| is_chosen(&loss.metric)).collect()
     }
 
-    /// Says for each report when, where and how it was measured.
+    /// Returns a table with the commit, the machine and the duration of each report.
     fn sources(&self) -> Table {
         let cells = |(name, report): &(String, Report)| {
             let Report { machine, versions, run, .. } = report;
@@ -161,7 +166,7 @@ impl Published {
 
 /// Writes a metric as `median (lowest–highest)`, in multiples of `unit`.
 ///
-/// The last digit has the magnitude of half the range, but a median has two or three digits.
+/// The median gets three significant digits if the trials agree closely, and two otherwise.
 fn spread(metric: &Metric, unit: f64) -> String {
     let [value, min, max] = [metric.value, metric.min, metric.max].map(|number| number / unit);
     let magnitude = |number: f64| number.log10().floor();
@@ -175,7 +180,7 @@ fn spread(metric: &Metric, unit: f64) -> String {
         let decimals = (0_u8..9).take_while(|&places| f64::from(places) < -last).count();
         if near < 10_000.0 { format!("{near:.decimals$}") } else { figure(near) }
     };
-    // A count that repeats exactly, or a single trial.
+    // There is no range to show if all trials agree, or if there was only one.
     if max <= min {
         let text = rounded(value, magnitude(value) - 2.0);
         let is_whole = !text.contains('.');

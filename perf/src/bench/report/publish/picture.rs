@@ -1,4 +1,4 @@
-//! Draws the README's picture: the rate of a stream, and of a service on each raft.
+//! Draws `docs/speed.svg`, which shows messages per second and a service's commits per second.
 
 use super::super::row::{
     ETCD, EVERY, JSON_HTTP, OPENRAFT, OPENRAFT_09, OURS, PACKED, PLAIN, PLAIN_SOCKET, RAFT_RS,
@@ -15,7 +15,7 @@ const PANELS: [Line; 4] = [
     ("Commits of a service on raft-rs", RAFT_RS, SERVICE, &RATE, 1e3),
 ];
 
-/// A panel has a bar for each of these that has run its load.
+/// The order of the bars. A panel omits a contender that has no figure for the panel's load.
 const CONTENDERS: [&str; 8] =
     [PACKED, OURS, PLAIN, PLAIN_SOCKET, TONIC, UNARY_TONIC, JSON_HTTP, ETCD];
 

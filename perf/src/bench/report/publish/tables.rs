@@ -1,4 +1,4 @@
-//! Which figures each table of the manual has.
+//! Defines the rows and columns of the tables in `README.md` and `docs/results.md`.
 
 use super::super::row::{
     ALLOCATIONS, BARE_SOCKET, BUFFA, COLD_RESTART, COMPRESSING, CPU, DECODE, DECODE_COPIED, ENCODE,
@@ -10,10 +10,10 @@ use super::super::row::{
 use super::super::table::Table;
 use super::{Published, spread};
 
-/// The label, the operation, the input, the metric, and what its figures are divided by.
+/// One row of a table: its label, operation, input and metric, and a divisor that converts the unit.
 pub(super) type Line = (&'static str, &'static str, &'static str, &'static Measure, f64);
 
-/// The name in a page's mark, the heading, the contenders beside raftwire, and the lines.
+/// One table: its name, its heading, the contenders that it compares with raftwire, and its rows.
 type Layout = (&'static str, &'static str, &'static [&'static str], &'static [Line]);
 
 pub(super) const SERVICE: &str = "64 proposers, service, 0.5ms round trip";
@@ -102,7 +102,7 @@ const LAYOUTS: [Layout; 11] = [
     ]),
 ];
 
-/// Returns the table that a page's mark names.
+/// Returns the table for the line `<!-- figures:NAME -->` of a page.
 pub(super) fn table(published: &Published, name: &str) -> Result<Table, String> {
     let layout = LAYOUTS.iter().find(|layout| layout.0 == name);
     let &(_, heading, others, lines) =
