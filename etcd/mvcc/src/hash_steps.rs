@@ -38,7 +38,7 @@ impl RowsHash {
     ) -> Result<(Selection, bool), Error> {
         let everything = KeyRange { start: &b""[..], end: End::Open };
         let (mut hidden, mut has_keys, mut after) = (Vec::new(), false, None::<Vec<u8>>);
-        let mut new = Vec::new();
+        let (mut new, mut whole_key) = (Vec::new(), Vec::new());
         loop {
             after = {
                 let state = shared.read_same(self.replacements)?;
@@ -50,8 +50,8 @@ impl RowsHash {
                     has_keys |= visible.is_some();
                     new.extend(visible.filter(|at| needs_new && at.main > self.compacted));
                     if self.is_compaction && !has_keys {
-                        let key = key.to_vec();
-                        let mut changes = state.revisions_since(&key, self.last);
+                        key.copy_to(&mut whole_key);
+                        let mut changes = state.revisions_since(&whole_key, self.last);
                         has_keys = changes.any(|(at, deleted)| deleted && at.main == self.last);
                     }
                     let old = history.since(0).map(|(at, _)| at);

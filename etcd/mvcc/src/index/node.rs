@@ -37,6 +37,13 @@ impl Key<'_> {
     pub(crate) fn to_vec(self) -> Vec<u8> {
         [self.prefix, self.rest].concat()
     }
+
+    /// Replaces the content of `buffer`. A loop that locks the store uses this, so that it need not allocate for each key.
+    pub(crate) fn copy_to(self, buffer: &mut Vec<u8>) {
+        buffer.clear();
+        buffer.extend_from_slice(self.prefix);
+        buffer.extend_from_slice(self.rest);
+    }
 }
 
 impl<T> Default for Node<T> {

@@ -1,8 +1,8 @@
 //! What operators do to files, and the member's own upkeep. Each script runs with short and long heartbeats.
 
 use super::calls::{alarms, delete, must_succeed, put, status};
-use super::{clients, run_seeds};
-use crate::clients::keys::plain_put;
+use super::{clients, roles, run_on_three, run_seeds};
+use crate::clients::keys::{plain_put, txn_of};
 use crate::clients::maintenance::{compact_at, disarm};
 use crate::cluster::events::await_incident;
 use crate::cluster::{Client, Cluster, DATABASE, Host, retry_within, until, within};
@@ -256,5 +256,29 @@ fn a_defragmentation_outlasts_its_client_and_lets_puts_go_on() {
         }
         let saved = files::changes(&files::read(&database(host)));
         assert_eq!(saved.iter().filter(|pair| pair.value.len() == 300_000).count(), 12);
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn the_slow_hash_of_a_compaction_below_all_keys_causes_no_election() {
+    run_on_three(3, "", async |cluster, _| {
+        let leader = roles(cluster).0;
+        let client = &mut Client::at(cluster, leader.number);
+        for first in (0..900).step_by(100) {
+            let puts = txn_of((first..first + 100).map(|key| pair(key, 1)));
+            must_succeed(client, "KV/Txn", puts).await;
+        }
+        sleep(ms(1000)).await;
+        let term = status(cluster, leader).await.raft_term;
+        leader.process().unwrap().apply_slowly(true);
+        compact_at(client, 1, false).await.unwrap();
+        // A write makes raft's thread wait for the lock of the store.
+        for _ in 0..100 {
+            sleep(ms(100)).await;
+            put(client, "k", 0).await.unwrap();
+        }
+        leader.process().unwrap().apply_slowly(false);
+        assert_eq!(status(cluster, leader).await.raft_term, term);
     });
 }
