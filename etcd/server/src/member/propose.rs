@@ -62,10 +62,17 @@ async fn submit_large(
     let mut task = JoinSet::new();
     task.spawn(async move {
         let applied_index = || server.node.with_status(|status| status.applied);
-        let (permit, deadline) = wait_in_line(room.take(bytes), timeout, applied_index).await?;
+        let has_leader = || server.node.with_status(|status| status.leader.is_some());
+        let waited = wait_in_line(room.take(bytes), timeout, applied_index).await;
+        let (permit, deadline) =
+            waited.map_err(|error| if has_leader() { error } else { ProposeError::Dropped })?;
         let term = server.node.with_status(|status| status.term);
         let was_lost = AtomicBool::new(false);
         let submit = || async {
+            // The line may have taken so long that raft's refusal would come after the deadline.
+            if !has_leader() {
+                return Err(ProposeError::Dropped);
+            }
             let _turn = if was_lost.load(Relaxed) { Some(repeats.take(bytes).await) } else { None };
             let before = server.node.with_status(|status| status.term);
             let applied = server.submit(user.as_ref(), proposal.clone()).await;

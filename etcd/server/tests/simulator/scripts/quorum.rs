@@ -3,7 +3,7 @@
 use super::calls::*;
 use super::{clients, roles, run_on_three, run_seeds};
 use crate::clients::keys::plain_put;
-use crate::cluster::{Client, Cluster, Host, retry_within, until, within};
+use crate::cluster::{Client, Cluster, Host, peer_url, retry_within, until, within};
 use crate::machine::ms;
 use crate::plan::Plan;
 use crate::scenario::ending::stop_and_compare;
@@ -242,6 +242,19 @@ fn only_a_write_that_has_found_no_leader_may_be_repeated_by_its_client() {
                 let error = client.command("KV/Put", &put).await.unwrap_err();
                 assert_eq!(error.code(), Code::DeadlineExceeded, "{error}");
             }
+            // These exceed the budget for large writes, so some of them wait in line.
+            let burst = (0..20).map(|_| {
+                let mut client = Client { patience: ms(9000), ..Client::at(cluster, host.number) };
+                let put = plain_put("unsent", vec![7; 1 << 20]);
+                tokio::task::spawn_local(async move { client.command("KV/Put", &put).await })
+            });
+            for write in burst.collect::<Vec<_>>() {
+                assert_eq!(write.await.unwrap().unwrap_err().code(), Code::DeadlineExceeded);
+            }
+            let id = status(cluster, host).await.header.unwrap().member_id;
+            let update = MemberUpdateRequest { id, peer_urls: vec![peer_url(9)] };
+            let error = client.command("Cluster/MemberUpdate", &update).await.unwrap_err();
+            assert_eq!(error.code(), Code::DeadlineExceeded, "{error}");
         })
         .await;
         await_service(cluster, host).await;
