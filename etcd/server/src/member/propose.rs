@@ -56,6 +56,11 @@ async fn submit_large(
     proposal: Proposal,
     bytes: usize,
 ) -> Result<Applied, ProposeError> {
+    // No leader would take such a request, so it must not wait for one.
+    let limit = member.server.node.config().request_bytes_max;
+    if bytes > limit {
+        return Err(ProposeError::TooLarge { bytes, limit });
+    }
     let (server, room) = (member.server.clone(), member.budgets.large_bytes.clone());
     let (repeats, timeout) = (member.budgets.repeated_bytes.clone(), member.timeout);
     // A new task waits for the budget, for the same reason as in `Permits::run`.
