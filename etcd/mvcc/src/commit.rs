@@ -8,7 +8,7 @@ use crate::store::{Shared, Store};
 use raftwire_bolt::{Defragmentation, FileCopy, Progress, Snapshot};
 use std::io::{self, Read};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::time::Duration;
 use std::{mem, thread};
 
@@ -152,8 +152,12 @@ impl Store {
         state.check_failure()?;
         let (database, revision) = (state.database.clone(), state.saved.revision);
         drop(state);
-        self.shared.loans.readers.fetch_add(1, Relaxed);
-        let progress = database.defragment(progress)?;
+        let loans = &self.shared.loans;
+        loans.is_defragmenting.store(true, SeqCst);
+        loans.readers.fetch_add(1, SeqCst);
+        let progress = database.defragment(progress);
+        loans.is_defragmenting.store(false, SeqCst);
+        let progress = progress?;
         let saved = Saved::new(&database, revision)?;
         let mut state = self.shared.write();
         // A leader may have sent another database meanwhile.
@@ -194,6 +198,13 @@ impl Store {
     #[must_use]
     pub fn copies(&self) -> u64 {
         self.shared.loans.readers.load(Relaxed)
+    }
+
+    /// Returns whether a step of a defragmentation is running. On a slow disk, the file grows seconds after it was counted.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_defragmenting(&self) -> bool {
+        self.shared.loans.is_defragmenting.load(SeqCst)
     }
 
     /// Returns the readers of frozen states that keep the file from reusing their pages.

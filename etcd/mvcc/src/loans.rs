@@ -14,7 +14,7 @@ use crate::lock::{AtomicU64, Mutex, lock};
 use raftwire_bolt::Snapshot;
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use tracing::warn;
 
@@ -33,6 +33,8 @@ pub(crate) struct Loans {
     uses: AtomicU64,
     /// See [`Store::copies`](crate::Store::copies).
     pub(crate) readers: AtomicU64,
+    /// See [`Store::is_defragmenting`](crate::Store::is_defragmenting).
+    pub(crate) is_defragmenting: AtomicBool,
     quota_bytes: AtomicU64,
 }
 
@@ -77,6 +79,7 @@ impl Default for Loans {
             all: Mutex::default(),
             uses: AtomicU64::new(0),
             readers: AtomicU64::new(0),
+            is_defragmenting: AtomicBool::new(false),
             quota_bytes: AtomicU64::new(u64::MAX),
         }
     }

@@ -60,7 +60,7 @@ pub(crate) async fn watch_quota(member: &Member) {
     let (store, quota) = (member.store(), member.config.quota_bytes);
     store.set_quota(quota);
     let puts = || store.written_keys().put;
-    let has_copy = || !store.borrowers().is_empty();
+    let has_copy = || store.is_defragmenting() || !store.borrowers().is_empty();
     let (mut size_before, mut follows_copy) = (store.file_size().0, false);
     loop {
         let (puts_before, had_alarm) = (puts(), member.cluster().alarms.has(AlarmType::NoSpace));
