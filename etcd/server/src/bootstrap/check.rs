@@ -105,6 +105,9 @@ impl Report {
         match contents {
             Some(contents) => {
                 describe(config, &contents);
+                if !dir.is_held {
+                    describe_end(&contents);
+                }
                 self.passed("version", check_version(config, contents.version));
                 line("cluster", "the member would go on in its cluster. No other member was asked");
             }
@@ -271,6 +274,26 @@ fn describe(config: &Config, contents: &Contents) {
             line("etcd", format_args!("etcd {releases} can take the directory back"));
         }
         None => line("etcd", "etcd 3.7 can take the directory back"),
+    }
+}
+
+/// Says if the log may have lost its end, although the member would start.
+fn describe_end(Contents { last, applied, is_witnessed, .. }: &Contents) {
+    if applied > last {
+        line(
+            "warning",
+            format_args!(
+                "the database has the entries up to {applied}, but the log ends at {last}. That is harmless \
+                after a mend, or a crash of etcd. If the log has lost them, the member may exit when it \
+                hears its leader. Replace it then. See docs/damage.md"
+            ),
+        );
+    }
+    if !is_witnessed {
+        line(
+            "not checked",
+            "whether the log has lost its end, because no witness covers it. etcd writes no witness",
+        );
     }
 }
 

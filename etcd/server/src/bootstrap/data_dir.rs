@@ -57,6 +57,10 @@ pub(super) struct Contents {
     pub(super) is_short_copy: bool,
     /// The index of the last entry.
     pub(super) last: u64,
+    /// The index of the last entry in the database.
+    pub(super) applied: u64,
+    /// Whether the witness shows that no record is missing at the end of the log.
+    pub(super) is_witnessed: bool,
     /// The version of etcd that the data needs.
     pub(super) version: Option<ClusterVersion>,
     /// Whether etcd has written the database last.
@@ -193,6 +197,8 @@ impl DataDir {
                 loss,
                 is_short_copy,
                 last,
+                applied: index,
+                is_witnessed: log.is_witnessed,
                 is_from_etcd: database.as_ref().is_some_and(|database| database.is_from_etcd),
                 version: database.and_then(|database| database.version),
                 has_joint_change: log.joint_change > from,

@@ -121,6 +121,32 @@ fn a_database_that_is_ahead_of_its_log_is_offered_only_to_the_only_member() {
 }
 
 #[test]
+fn the_check_names_the_signs_of_a_lost_end_that_do_not_prevent_a_start() {
+    let [site, other] = Site::founders(["site", "other"], &[]);
+    other.start(Program::Raftwire);
+    let run = || {
+        site.serve(Program::Raftwire);
+        put(&site, 3);
+        site.end(Signal::TERM);
+    };
+    let signs = || {
+        let (has_passed, report) = check_dir(&site.data_dir(), &[]);
+        assert!(has_passed, "{report}");
+        ["but the log ends at", "no witness covers it"].map(|text| report.contains(text))
+    };
+    run();
+    let [wal, old] = ["member/wal", "old"].map(|name| site.data_dir().join(name));
+    assert!(Command::new("cp").arg("-r").args([&wal, &old]).status().unwrap().success());
+    run();
+    assert_eq!(signs(), [false, false]);
+    fs::remove_dir_all(&wal).unwrap();
+    fs::rename(&old, &wal).unwrap();
+    assert_eq!(signs(), [true, false]);
+    fs::remove_file(wal.join(WITNESS_NAME)).unwrap();
+    assert_eq!(signs(), [true, true]);
+}
+
+#[test]
 fn a_complete_log_rebuilds_the_database_as_advised() {
     let site = with_changed_value(&[]);
     assert_refused(&site, &["move the file member/snap/db away"]);
