@@ -203,7 +203,9 @@ fn message_decode(
     receiver
 }
 
-/// Decoded frames and their receiver. Dropping a frame returns its memory to the receiver's pool.
+/// The decoded frames, and the receiver that decoded them.
+///
+/// Dropping a frame returns its memory to the receiver's buffer pool.
 type Decoded<D> = (Vec<Frame<Message>>, Receiver<D>);
 
 fn decoded<D: Decode>(mut receiver: Receiver<D>) -> Decoded<D> {

@@ -200,7 +200,9 @@ impl Store {
         self.shared.loans.readers.load(Relaxed)
     }
 
-    /// Returns whether a step of a defragmentation is running. On a slow disk, the file grows seconds after it was counted.
+    /// Returns whether a step of a defragmentation is running.
+    ///
+    /// [`copies`](Self::copies) counts a step when it begins. On a slow disk, the file may grow seconds later.
     #[doc(hidden)]
     #[must_use]
     pub fn is_defragmenting(&self) -> bool {

@@ -33,7 +33,7 @@ pub(crate) struct Loans {
     uses: AtomicU64,
     /// See [`Store::copies`](crate::Store::copies).
     pub(crate) readers: AtomicU64,
-    /// See [`Store::is_defragmenting`](crate::Store::is_defragmenting).
+    /// True while a step of a defragmentation is running.
     pub(crate) is_defragmenting: AtomicBool,
     quota_bytes: AtomicU64,
 }

@@ -113,7 +113,8 @@ errors! {
     Unhealthy = Unavailable "etcdserver: unhealthy cluster";
     Timeout = Unavailable "etcdserver: request timed out";
     LeaderFailed = Unavailable "etcdserver: request timed out, possibly due to previous leader failure";
-    // A write has found no leader, and has no effect. etcd's Go client retries a write after this code, but not after `Unavailable`.
+    // No leader was available until the deadline, so the write has no effect.
+    // etcd's Go client retries a write after `DeadlineExceeded`, but not after `Unavailable`.
     NeverProposed = DeadlineExceeded "context deadline exceeded";
     TransferTimeout = Unavailable "etcdserver: request timed out, leader transfer took too long";
     Damaged = Unavailable "etcdserver: the data of this member is damaged; use another member";

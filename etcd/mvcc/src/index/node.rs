@@ -38,7 +38,9 @@ impl Key<'_> {
         [self.prefix, self.rest].concat()
     }
 
-    /// Replaces the content of `buffer`. A loop that locks the store uses this, so that it need not allocate for each key.
+    /// Replaces the content of `buffer` with this key.
+    ///
+    /// A loop can reuse one buffer, and so need not allocate for each key while it locks the store.
     pub(crate) fn copy_to(self, buffer: &mut Vec<u8>) {
         buffer.clear();
         buffer.extend_from_slice(self.prefix);

@@ -277,7 +277,7 @@ fn describe(config: &Config, contents: &Contents) {
     }
 }
 
-/// Says if the log may have lost its end, although the member would start.
+/// Tells the operator if the last entries of the log may be missing. The check still passes.
 fn describe_end(Contents { last, applied, is_witnessed, .. }: &Contents) {
     if applied > last {
         line(

@@ -39,7 +39,8 @@ pub(crate) struct Budgets {
     pub(super) large_bytes: Allowance,
     /// Limits the bytes of large requests that the member sends again after their leader has failed.
     ///
-    /// Without the limit, new requests would time out behind them on a slow link. etcd does not send lost requests again.
+    /// Without this limit, the repeated requests could fill a slow link, and new requests would time out.
+    /// etcd needs no such limit, because it never repeats a request.
     pub(super) repeated_bytes: Allowance,
     /// The bytes of the large requests that may stay open for any time.
     pub(crate) lasting_bytes: Allowance,

@@ -56,7 +56,7 @@ async fn submit_large(
     proposal: Proposal,
     bytes: usize,
 ) -> Result<Applied, ProposeError> {
-    // No leader would take such a request, so it must not wait for one.
+    // Refuse an oversized request at once. Without a leader, it would otherwise wait until its deadline.
     let limit = member.server.node.config().request_bytes_max;
     if bytes > limit {
         return Err(ProposeError::TooLarge { bytes, limit });
@@ -74,7 +74,8 @@ async fn submit_large(
         let term = server.node.with_status(|status| status.term);
         let was_lost = AtomicBool::new(false);
         let submit = || async {
-            // The line may have taken so long that raft's refusal would come after the deadline.
+            // Without a leader, do not submit the request. Little time may be left after the wait for the permit.
+            // If raft refused the request only after the deadline, the client would get a timeout and not retry.
             if !has_leader() {
                 return Err(ProposeError::Dropped);
             }
@@ -123,7 +124,7 @@ async fn wait_in_line<T>(
 }
 
 pub(super) fn deadline_in(timeout: Duration) -> Instant {
-    // Any longer time could overflow the clock.
+    // Limit the timeout to 136 years, because the addition panics if it overflows.
     Instant::now() + timeout.min(Duration::from_secs(u32::MAX.into()))
 }
 
@@ -151,7 +152,7 @@ where
     }
 }
 
-/// Waits until a leader can get a proposal.
+/// Waits until this member knows a leader to which it can send a proposal.
 async fn find_leader(server: &Server, pauses: bool) {
     if pauses {
         sleep(RETRY_PAUSE).await;

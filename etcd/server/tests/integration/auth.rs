@@ -20,8 +20,8 @@ fn call<A: Message + Default + 'static>(
     crate::support::call(client, method, request).map_err(|status| status.message().to_owned())
 }
 
-/// Returns whether an election explains the error.
-fn is_open(error: &str) -> bool {
+/// Returns whether a change of the leader can cause this error.
+fn may_come_from_election(error: &str) -> bool {
     ["timed out", "deadline", "leader"].iter().any(|words| error.contains(words))
 }
 
@@ -29,7 +29,7 @@ fn is_open(error: &str) -> bool {
 fn change(client: &Client, method: &'static str, request: impl Message + Clone + 'static) {
     // An election can lose the answer. A repeated request then finds its change done.
     until(method, || match call::<()>(client, method, request.clone()) {
-        Err(error) if is_open(&error) => None,
+        Err(error) if may_come_from_election(&error) => None,
         Err(error) if !error.contains("already exists") => panic!("{method}: {error}"),
         _ => Some(()),
     });
@@ -62,7 +62,7 @@ fn token(client: &Client, name: &str) -> String {
 fn put(client: &Client, key: &'static str, lease: i64) -> Result<(), String> {
     until("an answer to a put", || {
         let put = call(client, "KV/Put", leased_put(key, lease));
-        (!put.as_ref().is_err_and(|error| is_open(error))).then_some(put)
+        (!put.as_ref().is_err_and(|error| may_come_from_election(error))).then_some(put)
     })
 }
 

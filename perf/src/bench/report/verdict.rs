@@ -73,7 +73,7 @@ fn verdict(&(_, operation, input, measure, limit): &Limit, rows: &[&Row]) -> Ver
     let matches = |wanted: &str, name: &str| wanted.is_empty() || wanted == name;
     let concerned =
         rows.iter().filter(|row| matches(operation, &row.operation) && matches(input, &row.input));
-    // A row without a figure counts as the worst, so that a missing measurement cannot meet the bound.
+    // Treat a missing measurement as the worst value. Otherwise the bound could pass without being checked.
     let badness = |row: &Row| row.value(measure).unwrap_or(f64::INFINITY);
     let worst = concerned.max_by(|a, b| badness(a).total_cmp(&badness(b)));
     let place = match worst {

@@ -546,7 +546,7 @@ fn start_large_puts(cluster: &'static Cluster, host: u8, count: u32) {
     }
 }
 
-/// Makes one small put after the other for `span`, and returns the time of the slowest.
+/// Sends small puts one at a time until `span` has passed. Returns the highest latency.
 async fn slowest_small_put(client: &mut Client, span: Duration) -> Duration {
     let (end, mut longest) = (now() + span, Duration::ZERO);
     while now() < end {

@@ -244,7 +244,7 @@ fn only_a_write_that_has_found_no_leader_may_be_repeated_by_its_client() {
             }
             let put = plain_put("unsent", vec![7; 1_700_000]);
             must_fail(client, "KV/Put", put, "request is too large").await;
-            // These exceed the budget for large writes, so some of them wait in line.
+            // Together these puts exceed the budget for large writes, so some of them wait for a permit.
             let burst = (0..20).map(|_| {
                 let mut client = Client { patience: ms(9000), ..Client::at(cluster, host.number) };
                 let put = plain_put("unsent", vec![7; 1 << 20]);

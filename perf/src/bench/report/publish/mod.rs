@@ -59,7 +59,9 @@ fn named<E: ToString>(path: &Path) -> impl Fn(E) -> String {
     move |error| format!("{}: {}", path.display(), error.to_string())
 }
 
-/// Replaces the text between each [`BEGIN`] and [`END`] with the block of that name.
+/// Regenerates the marked sections of a page.
+///
+/// A section starts with [`BEGIN`] and its name, and ends with [`END`]. `block` returns the new text for a name.
 fn fill(page: &str, block: impl Fn(&str) -> Result<String, String>) -> Result<String, String> {
     let mut parts = page.split(BEGIN);
     let mut filled = parts.next().unwrap_or_default().to_owned();
@@ -166,7 +168,7 @@ impl Published {
 
 /// Writes a metric as `median (lowest–highest)`, in multiples of `unit`.
 ///
-/// The median gets three significant digits if the trials agree closely, and two otherwise.
+/// The median has three significant digits if the range is narrow, and two otherwise.
 fn spread(metric: &Metric, unit: f64) -> String {
     let [value, min, max] = [metric.value, metric.min, metric.max].map(|number| number / unit);
     let magnitude = |number: f64| number.log10().floor();
