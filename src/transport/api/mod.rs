@@ -33,8 +33,8 @@ use crate::transport::report::stats::PeerStats;
 use crate::transport::send::{Close, PipelineLane, Sending};
 use crate::transport::settings::config::SNAPSHOT_RATE_MIN;
 use crate::transport::{
-    BoxSocket, Burst, MessageHandler, PeerStatus, SendError, SentSnapshot, SnapshotBody,
-    TransportConfig, TransportError, TransportMessage,
+    BoxSocket, Burst, MessageHandler, PeerStatus, QueueLevel, SendError, SentSnapshot,
+    SnapshotBody, TransportConfig, TransportError, TransportMessage,
 };
 use crate::{GroupId, MemberId};
 use std::fmt;
@@ -461,6 +461,16 @@ impl<M: TransportMessage> Transport<M> {
     #[must_use]
     pub fn status(&self, peer: MemberId) -> PeerStatus {
         self.peers.find(peer).map(|peer| peer.status()).unwrap_or_default()
+    }
+
+    /// Returns how much waits for all peers together. A writer can pause while this is above a limit.
+    ///
+    /// Peers that are known to be unreachable do not count, so a dead one cannot hold up the writers.
+    #[must_use]
+    pub fn waiting(&self) -> QueueLevel {
+        let statuses = self.peers.all().into_iter().map(|peer| peer.status());
+        let alive = statuses.filter(|status| status.is_reachable != Some(false));
+        alive.fold(QueueLevel::default(), |sum, status| sum + status.waiting)
     }
 
     /// Returns the state of a peer's streams and queues, and its counters.

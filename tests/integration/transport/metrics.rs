@@ -62,6 +62,17 @@ async fn metrics_have_the_names_types_labels_and_buckets_of_etcd() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_text_has_the_lines_of_a_registry_with_and_without_peers() {
+    let [one, _two] = pair(&Network::default()).await;
+    for _ in 0..2 {
+        let scraped = TextEncoder::new().encode_to_string(&scrape(&one)).unwrap();
+        assert_eq!(shapes(&one.transport.metrics().to_text()), shapes(&scraped));
+        assert!(scraped.contains("raftwire_pool_pinned_bytes"));
+        one.transport.remove_all_peers();
+    }
+}
+
 /// The other metrics of etcd's peer transport. etcd does not report a metric before it has a value.
 #[tokio::test(start_paused = true)]
 async fn metrics_without_a_value_in_etcd_have_the_same_names_too() {

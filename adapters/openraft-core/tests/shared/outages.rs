@@ -94,12 +94,18 @@ async fn a_node_takes_the_port_of_an_aborted_one_at_once() {
 #[tokio::test(start_paused = true)]
 async fn messages_wait_for_a_slow_node() {
     let links = raftwire_testkit::links::Links::new(1, MS);
-    let nodes = super::simulated::cluster(&links, 2, crate::adapter::Serde).await;
+    let nodes = super::simulated::cluster(&links, 3, crate::adapter::Serde).await;
     let (raft, value) = (nodes[0].raft.clone(), "v".repeat(8 << 20));
     tokio::spawn(async move { raft.client_write(put("key", &value)).await });
     sleep(100 * MS).await;
-    let status = status(&nodes[0].host, 2);
-    assert!(status.waiting.bytes > 8 << 20 && status.is_reachable == Some(true), "{status:?}");
+    let statuses = [2, 3].map(|id| status(&nodes[0].host, id));
+    for status in &statuses {
+        assert!(status.waiting.bytes > 8 << 20 && status.is_reachable == Some(true), "{status:?}");
+    }
+    let transport = nodes[0].host.transport();
+    assert_eq!(transport.waiting(), statuses[0].waiting + statuses[1].waiting);
+    transport.cut_to(member_of(&3));
+    assert_eq!(transport.waiting(), statuses[0].waiting);
 }
 
 #[tokio::test]

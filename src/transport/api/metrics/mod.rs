@@ -14,6 +14,7 @@ use crate::transport::peer::peers::Peers;
 use crate::transport::report::histogram::Durations;
 use crate::transport::{MemberNames, PeerStats, TransportConfig};
 use families::{FAMILIES, NODE_FAMILIES};
+use prometheus::TextEncoder;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::{
     Bucket, Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily, MetricType,
@@ -44,8 +45,8 @@ use std::time::Duration;
 /// let transport = Transport::<Message>::new(TransportConfig::new(MemberId(1), ClusterId(7)))?;
 /// let registry = prometheus::Registry::new();
 /// registry.register(Box::new(transport.metrics()))?;
-/// // The response to `GET /metrics`:
-/// let text = prometheus::TextEncoder::new().encode_to_string(&registry.gather())?;
+/// // Or, without a registry:
+/// let text = transport.metrics().to_text();
 /// # assert!(text.contains("raftwire_pool_pinned_bytes"));
 /// # Ok(())
 /// # }
@@ -70,6 +71,15 @@ impl Metrics {
         };
         let descriptions = families(&names).filter_map(description).collect();
         Self { local: config.id, peers, pool: config.pool.clone(), names, descriptions }
+    }
+
+    /// Returns the body of a response to `GET /metrics`, for a service that has no registry of the crate `prometheus`.
+    #[must_use]
+    pub fn to_text(&self) -> String {
+        let mut families = self.collect();
+        // The encoder fails only for a family without a value, such as one of peers while there is no peer.
+        families.retain(|family| !family.get_metric().is_empty());
+        TextEncoder::new().encode_to_string(&families).unwrap_or_default()
     }
 }
 
