@@ -83,10 +83,10 @@ impl EventLog {
 
     /// Whether the same refusal has happened within the last `PERIOD`.
     ///
-    /// A replaced process, or a process with a wrong secret, may keep dialing for hours.
+    /// A replaced process, or one with a wrong secret, cluster id or dialect, may keep dialing for hours.
     fn repeats_refusal(&self, event: &Event<'_>) -> bool {
         let refusal = match *event {
-            Event::Refused { from, status: Some(401 | 409), reason } => {
+            Event::Refused { from, status: Some(401 | 409 | 412), reason } => {
                 (from.map(|from| from.ip()), reason.to_owned())
             }
             Event::NotAccepted { error } => (None, error.to_string()),
@@ -268,6 +268,15 @@ mod tests {
                 "INFO a probe succeeded again peer=ab",
             ]
         );
+    }
+
+    #[test]
+    fn a_host_with_wrong_settings_is_logged_once() {
+        let log = EventLog::new(MemberNames::default());
+        for (status, reason) in [(401, "secret"), (409, "id"), (412, "dialect")] {
+            let event = Event::Refused { from: None, status: Some(status), reason };
+            assert_eq!([(); 2].map(|()| log.repeats_refusal(&event)), [false, true], "{status}");
+        }
     }
 
     #[tokio::test(start_paused = true)]
