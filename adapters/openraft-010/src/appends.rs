@@ -31,8 +31,6 @@ pub(crate) struct Appends<'a, C: RaftTypes, S> {
     /// The rest of a request that was divided or deferred, or that found no room in the queue.
     rest: Option<AppendEntriesRequest<C>>,
     flight: Flight<Ten<C>>,
-    /// The highest log id of all results.
-    reported: Option<LogIdOf<C>>,
     /// The end of the first request.
     first_end: Option<LogIdOf<C>>,
     /// The last accepted log id of the first request. It is not reported while later parts are unanswered.
@@ -65,7 +63,6 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
             input: Some(input),
             rest: None,
             flight,
-            reported: None,
             first_end: None,
             withheld: None,
             notice: None,
@@ -138,18 +135,9 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
                 }
                 return Some(request);
             }
-            let due = self.pace.notice(now);
-            // With the alpha, the result of the newest request now waits for this one. That must not delay a commit.
-            let mut delays_commit = false;
-            if release::CREDITS_NEWEST_REQUEST
-                && let Some(newest) = self.flight.newest()
-            {
-                newest.is_repeated = true;
-                delays_commit = request.leader_commit < newest.last;
-            }
-            match due {
-                Some(due) if !delays_commit => self.notice = Some((request, due)),
-                _ => return Some(request),
+            match self.pace.notice(now) {
+                Some(due) => self.notice = Some((request, due)),
+                None => return Some(request),
             }
         }
 
@@ -173,27 +161,16 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
     }
 
     /// Returns what openraft may learn from an answer.
-    ///
-    /// The alpha takes a result as the answer to all requests that end with its log id, and as proof that it still led
-    /// when it made the newest one. An older answer does not prove that, and a read would be stale. So such an answer
-    /// only reports the log id before its request. The answer to a later request reports the rest.
-    fn result(&mut self, (outcome, sent): Answered<Ten<C>>) -> Option<AppendResult<C>> {
-        let Outcome::Accepted(mut accepted) = outcome else {
+    fn result(&mut self, (outcome, _): Answered<Ten<C>>) -> Option<AppendResult<C>> {
+        let Outcome::Accepted(accepted) = outcome else {
             return Some(release::append_result(outcome));
         };
-        if sent.is_repeated {
-            if sent.prev == sent.last || sent.prev <= self.reported {
-                return None;
-            }
-            accepted = sent.prev;
-        }
         // The first request may be a probe. openraft ends a probe at its first result, and sends the other parts again.
         if accepted < self.first_end {
             self.withheld = accepted;
             return None;
         }
         self.withheld = None;
-        self.reported.clone_from(&accepted);
         Some(Ok(accepted))
     }
 }

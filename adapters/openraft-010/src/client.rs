@@ -2,7 +2,7 @@
 
 use crate::RaftTypes;
 use crate::appends::Appends;
-use crate::release::{self, AppendResponse, AppendResult};
+use crate::release::{self, AppendResult};
 use crate::snapshots::{Data, Snapshots};
 use crate::wire::{self, Ten, rpc_error};
 use futures_util::{Stream, StreamExt, stream};
@@ -69,17 +69,15 @@ impl<C: RaftTypes, D> Client<C, D> {
 impl<C: RaftTypes, D: Data + 'static> RaftNetworkV2<C> for Client<C, D> {
     type SnapshotData = D;
 
-    #[allow(clippy::useless_conversion, reason = "the alpha has another type of response")]
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<C>,
         option: RPCOption,
-    ) -> Result<AppendResponse<C>, RPCError<C>> {
+    ) -> Result<AppendResult<C>, RPCError<C>> {
         // A large request is divided, and the last result counts.
         let none = rpc_error(RPCTypes::AppendEntries, self.target.get().broken("no answer"));
         let results = self.stream_append(stream::iter([request]), option).await?;
-        let last = results.fold(Err(none), async |_, result| result).await;
-        last.map(AppendResponse::from)
+        results.fold(Err(none), async |_, result| result).await
     }
 
     fn stream_append<'s, S>(

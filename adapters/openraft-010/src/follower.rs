@@ -58,7 +58,7 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Follower<C, S> {
 
     async fn answer_heartbeat(self: Arc<Self>, caller: Caller, request: AppendEntriesRequest<C>) {
         let Self { link, raft, .. } = &*self;
-        match release::append_entries(raft, request).await.map(release::outcome) {
+        match raft.append_entries(request).await.map(release::outcome) {
             Ok(outcome) => link.answer_append(caller, 1, &outcome),
             Err(error) => link.answer(caller, failure(error)),
         }

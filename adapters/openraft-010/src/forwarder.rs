@@ -1,11 +1,11 @@
 //! Writes and reads on any node.
 
+use crate::RaftTypes;
 use crate::wire::Ten;
-use crate::{RaftTypes, release};
 use futures_util::StreamExt;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, Fatal, RaftError};
-use openraft::raft::ClientWriteResponse;
+use openraft::raft::{ClientWriteResponse, WriteOption};
 use openraft::storage::RaftStateMachine;
 use openraft::type_config::alias::LogIdOf;
 use openraft::{Raft, ReadPolicy};
@@ -73,7 +73,8 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Local<Ten<C>, C::R> for Own<C, S> {
                 (commands.len(), |it: Fatal<C>| NotWritten::Unknown(it.to_string()));
             let all = async {
                 self.check_running()?;
-                let mut results = release::write_many(&self.0, commands).await.map_err(stopped)?;
+                let results = self.0.client_write_many(commands, WriteOption::default());
+                let mut results = results.await.map_err(stopped)?;
                 while left > 0 {
                     let result =
                         results.next().await.unwrap_or(Err(Fatal::Stopped)).map_err(stopped)?;

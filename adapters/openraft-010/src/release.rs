@@ -1,27 +1,19 @@
-//! What differs between a stable 0.10 and the alpha, whose adapter shares most other modules.
+//! Converts between the types of openraft 0.10 and those of the shared core.
 
 use crate::bounds::{CommittedLeaderParts, RaftTypes};
 use crate::own::{EntryParts, Members, MembershipParts};
 use crate::wire::Ten;
-use futures_util::stream::BoxStream;
-use openraft::errors::Fatal;
-use openraft::raft::{
-    AppendEntriesRequest, AppendError, ConflictHint, VoteRequest, WriteOption, WriteResult,
-};
-pub(crate) use openraft::raft::{AppendResult, AppendResult as AppendResponse};
-use openraft::storage::RaftStateMachine;
+use openraft::LogId;
+pub(crate) use openraft::raft::AppendResult;
+use openraft::raft::{AppendError, ConflictHint, VoteRequest};
 use openraft::type_config::alias::{CommittedLeaderIdOf, LogIdOf, StoredMembershipOf};
 use openraft::vote::{RaftLeaderId, RaftTerm, RaftVote};
-use openraft::{LogId, Raft};
 use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType};
 use raftwire_openraft_core::BoxError;
 use raftwire_openraft_core::internal::{Ballot, Codec, Coder, Content, Leader, Outcome, Release};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Of the requests that end with the log id of a result, openraft takes only the oldest as answered.
-pub(crate) const CREDITS_NEWEST_REQUEST: bool = false;
 
 impl<C: RaftTypes> Release for Ten<C> {
     type Vote = C::Vote;
@@ -117,13 +109,6 @@ pub(crate) fn append_result<C: RaftTypes>(outcome: Outcome<Ten<C>>) -> AppendRes
     }
 }
 
-pub(crate) async fn append_entries<C: RaftTypes, S: RaftStateMachine<C>>(
-    raft: &Raft<C, S>,
-    request: AppendEntriesRequest<C>,
-) -> Result<AppendResult<C>, BoxError> {
-    Ok(raft.append_entries(request).await?)
-}
-
 pub(crate) fn vote_request<C: RaftTypes>(
     codec: &Codec<Ten<C>>,
     message_type: MessageType,
@@ -144,11 +129,4 @@ pub(crate) fn read_vote_request<C: RaftTypes>(
     // The alpha's flag names no leader. It may be that of an old transfer, so it must not end the current leader's lease.
     let leadership_transfer_from = codec.read_transfer_vote(message)?;
     Ok(VoteRequest { vote, last_log_id: last, leadership_transfer_from })
-}
-
-pub(crate) async fn write_many<C: RaftTypes, S: RaftStateMachine<C>>(
-    raft: &Raft<C, S>,
-    commands: Vec<C::D>,
-) -> Result<BoxStream<'static, Result<WriteResult<C>, Fatal<C>>>, Fatal<C>> {
-    raft.client_write_many(commands, WriteOption::default()).await
 }

@@ -1,1 +1,197 @@
-../../openraft-010/src/appends.rs
+//! The leader's side of a stream of appends.
+//!
+//! The stream has no task. It sends while openraft polls it for results, so nothing is sent after it is dropped.
+//!
+//! A request without entries is a *notice* of a new commit index. It may wait for the next append; see [`Pace`].
+
+use crate::RaftTypes;
+use crate::release::{self, AppendResult};
+use crate::wire::{self, Ten, rpc_error};
+use futures_util::{Stream, StreamExt, stream};
+use openraft::base::BoxStream;
+use openraft::entry::RaftEntry;
+use openraft::errors::RPCError;
+use openraft::network::RPCOption;
+use openraft::raft::AppendEntriesRequest;
+use openraft::type_config::alias::LogIdOf;
+use openraft::{RPCTypes, RaftTypeConfig};
+use raftwire::raftpb::MessageType;
+use raftwire::transport::Alarm;
+use raftwire_openraft_core::internal::{Answered, Fault, Flight, Outcome, Pace, Straggler, Target};
+use std::task::{Context, Poll, ready};
+use tokio::time::Instant;
+
+type Failure<C> = Fault<<C as RaftTypeConfig>::NodeId>;
+
+pub(crate) struct Appends<'a, C: RaftTypes, S> {
+    target: &'a Target<Ten<C>>,
+    message_type: MessageType,
+    /// `None` once it has ended.
+    input: Option<S>,
+    /// The rest of a request that was divided or deferred, or that found no room in the queue.
+    rest: Option<AppendEntriesRequest<C>>,
+    flight: Flight<Ten<C>>,
+    /// The highest log id of all results.
+    reported: Option<LogIdOf<C>>,
+    /// The end of the first request.
+    first_end: Option<LogIdOf<C>>,
+    /// The last accepted log id of the first request. It is not reported while later parts are unanswered.
+    withheld: Option<LogIdOf<C>>,
+    /// The notice that waits for an append, and until when.
+    notice: Option<(AppendEntriesRequest<C>, Instant)>,
+    notice_alarm: Alarm,
+    pace: Pace,
+    straggler: Straggler,
+    /// Whether the last request had the newest entries and was sent without delay. A follower with a backlog is not deferred.
+    has_caught_up: bool,
+}
+
+impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin + 'a>
+    Appends<'a, C, S>
+{
+    pub(crate) fn new(
+        target: &'a Target<Ten<C>>,
+        message_type: MessageType,
+        input: S,
+        option: &RPCOption,
+    ) -> Self {
+        let flight = match message_type {
+            MessageType::HEARTBEAT => Flight::of_heartbeat(target, option.hard_ttl()),
+            _ => Flight::new(target, option.soft_ttl()),
+        };
+        Self {
+            target,
+            message_type,
+            input: Some(input),
+            rest: None,
+            flight,
+            reported: None,
+            first_end: None,
+            withheld: None,
+            notice: None,
+            notice_alarm: Alarm::default(),
+            pace: Pace::default(),
+            straggler: Straggler::default(),
+            has_caught_up: false,
+        }
+    }
+
+    /// Returns the results. They end once all requests are answered, or after the first that is no success.
+    pub(crate) fn into_stream(self) -> BoxStream<'a, Result<AppendResult<C>, RPCError<C>>> {
+        let (mut open, mut last) = (Some(self), None);
+        Box::pin(stream::poll_fn(move |cx| {
+            let Some(appends) = &mut open else { return Poll::Ready(last.take()) };
+            let next = ready!(appends.poll_next(cx));
+            let mut next = next.map(|it| it.map_err(|it| rpc_error(RPCTypes::AppendEntries, it)));
+            // An error must not lose the progress before it.
+            if let (Some(Err(_)), Some(_)) = (&next, &appends.withheld) {
+                last = next.replace(Ok(Ok(appends.withheld.take())));
+            }
+            if last.is_some() || !matches!(next, Some(Ok(Ok(_)))) {
+                open = None;
+            }
+            Poll::Ready(next)
+        }))
+    }
+
+    fn poll_next(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<AppendResult<C>, Failure<C>>>> {
+        loop {
+            while self.flight.has_room()
+                && let Some(request) = self.next_request(cx)
+                && self.send(request)?
+            {}
+            if self.flight.is_empty() {
+                return if self.input.is_some() { Poll::Pending } else { Poll::Ready(None) };
+            }
+            let answered = ready!(self.flight.poll_answer(self.target, cx))?;
+            if let Some(result) = self.result(answered) {
+                return Poll::Ready(Some(Ok(result)));
+            }
+        }
+    }
+
+    /// Returns the next request if one must be sent now.
+    fn next_request(&mut self, cx: &mut Context<'_>) -> Option<AppendEntriesRequest<C>> {
+        if self.rest.is_some() {
+            return self.rest.take_if(|_| self.straggler.poll(self.target, cx).is_ready());
+        }
+        while let Some(Poll::Ready(next)) = self.input.as_mut().map(|it| it.poll_next_unpin(cx)) {
+            let Some(request) = next else {
+                self.input = None;
+                return self.notice.take().map(|(notice, _)| notice);
+            };
+            self.notice = None;
+            let now = Instant::now();
+            if !request.entries.is_empty() {
+                self.pace.append(now);
+                let is_newest = self.target.record_append(now, &wire::append(&request));
+                let may_defer = std::mem::replace(&mut self.has_caught_up, is_newest) && is_newest;
+                let unanswered = self.flight.newest().filter(|it| may_defer && it.prev != it.last);
+                if let Some(last) = unanswered.map(|it| it.last.clone())
+                    && self.straggler.defer(self.target, &self.flight, last.as_ref())
+                {
+                    (self.rest, self.has_caught_up) = (Some(request), false);
+                    return self.next_request(cx);
+                }
+                return Some(request);
+            }
+            let due = self.pace.notice(now);
+            // The result of the newest request now waits for this one. That must not delay a commit.
+            let mut delays_commit = false;
+            if let Some(newest) = self.flight.newest() {
+                newest.is_repeated = true;
+                delays_commit = request.leader_commit < newest.last;
+            }
+            match due {
+                Some(due) if !delays_commit => self.notice = Some((request, due)),
+                _ => return Some(request),
+            }
+        }
+
+        let notice = self.notice.take_if(|(_, due)| self.notice_alarm.poll(*due, cx).is_ready());
+        notice.map(|(notice, _)| notice)
+    }
+
+    /// Sends a request, or its first part. Returns false if the queue is full.
+    fn send(&mut self, mut request: AppendEntriesRequest<C>) -> Result<bool, Failure<C>> {
+        if self.first_end.is_none() {
+            self.first_end = wire::last_log_id(&request);
+        }
+        let sent = self.flight.send(self.target, self.message_type, wire::append(&request))?;
+        if sent != Some(request.entries.len()) {
+            if let Some(last) = request.entries.drain(..sent.unwrap_or(0)).next_back() {
+                request.prev_log_id = Some(last.log_id());
+            }
+            self.rest = Some(request);
+        }
+        Ok(sent.is_some())
+    }
+
+    /// Returns what openraft may learn from an answer.
+    ///
+    /// The alpha takes a result as the answer to all requests that end with its log id, and as proof that it still led
+    /// when it made the newest one. An older answer does not prove that, and a read would be stale. So such an answer
+    /// only reports the log id before its request. The answer to a later request reports the rest.
+    fn result(&mut self, (outcome, sent): Answered<Ten<C>>) -> Option<AppendResult<C>> {
+        let Outcome::Accepted(mut accepted) = outcome else {
+            return Some(release::append_result(outcome));
+        };
+        if sent.is_repeated {
+            if sent.prev == sent.last || sent.prev <= self.reported {
+                return None;
+            }
+            accepted = sent.prev;
+        }
+        // The first request may be a probe. openraft ends a probe at its first result, and sends the other parts again.
+        if accepted < self.first_end {
+            self.withheld = accepted;
+            return None;
+        }
+        self.withheld = None;
+        self.reported.clone_from(&accepted);
+        Some(Ok(accepted))
+    }
+}

@@ -1,1 +1,157 @@
-../../openraft-010/src/client.rs
+//! The calls that one node makes to another.
+
+use crate::RaftTypes;
+use crate::appends::Appends;
+use crate::release::{self, AppendResponse, AppendResult};
+use crate::snapshots::{Data, Snapshots};
+use crate::wire::{self, Ten, rpc_error};
+use futures_util::{Stream, StreamExt, stream};
+use openraft::RPCTypes;
+use openraft::base::{BoxFuture, BoxStream};
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError};
+use openraft::network::{RPCOption, RaftNetworkV2};
+use openraft::raft::{
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
+};
+use openraft::type_config::alias::SnapshotOf;
+use raftwire::raftpb::MessageType;
+use raftwire::transport::SnapshotBody;
+use raftwire_openraft_core::internal::{Ballot, Codec, Target};
+use std::fmt;
+use std::sync::Arc;
+
+/// Sends the requests of one group to one node. openraft creates it through a [`Network`](crate::Network).
+pub struct Client<C, D> {
+    target: Box<dyn Calling<C>>,
+    /// The type of the messages that carry appends. Heartbeats take another stream than entries.
+    append_type: MessageType,
+    snapshots: Arc<Snapshots<D>>,
+}
+
+/// Holds a target in a struct that has no bounds.
+trait Calling<C>: Send + Sync + fmt::Debug {
+    fn get(&self) -> &Target<Ten<C>>
+    where
+        C: RaftTypes;
+}
+
+impl<C: RaftTypes> Calling<C> for Target<Ten<C>> {
+    fn get(&self) -> &Self {
+        self
+    }
+}
+
+impl<C: RaftTypes, D> Client<C, D> {
+    pub(crate) fn new(
+        target: Target<Ten<C>>,
+        append_type: MessageType,
+        snapshots: Arc<Snapshots<D>>,
+    ) -> Self {
+        Self { target: Box::new(target), append_type, snapshots }
+    }
+
+    async fn ask_for_vote(
+        &self,
+        message_type: MessageType,
+        request: VoteRequest<C>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<C>, RPCError<C>> {
+        let target = self.target.get();
+        let vote = (message_type == MessageType::VOTE).then(|| request.vote.clone());
+        let request = release::vote_request(&target.link.codec, message_type, request);
+        let answer = target.ask_for_vote(vote, request, option.soft_ttl()).await;
+        let Ballot { vote, last, flag } = answer.map_err(|it| rpc_error(RPCTypes::Vote, it))?;
+        Ok(VoteResponse::new(vote, last, flag))
+    }
+}
+
+impl<C: RaftTypes, D: Data + 'static> RaftNetworkV2<C> for Client<C, D> {
+    type SnapshotData = D;
+
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<C>,
+        option: RPCOption,
+    ) -> Result<AppendResponse<C>, RPCError<C>> {
+        // A large request is divided, and the last result counts.
+        let none = rpc_error(RPCTypes::AppendEntries, self.target.get().broken("no answer"));
+        let results = self.stream_append(stream::iter([request]), option).await?;
+        let last = results.fold(Err(none), async |_, result| result).await;
+        last.map(AppendResponse::from)
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<C>, RPCError<C>>>, RPCError<C>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin + 'static,
+    {
+        Box::pin(async move {
+            let appends = Appends::new(self.target.get(), self.append_type, input, &option);
+            Ok(appends.into_stream())
+        })
+    }
+
+    async fn vote(
+        &mut self,
+        request: VoteRequest<C>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<C>, RPCError<C>> {
+        self.ask_for_vote(MessageType::VOTE, request, option).await
+    }
+
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest<C>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<C>, RPCError<C>> {
+        self.ask_for_vote(MessageType::PRE_VOTE, request, option).await
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<C>,
+        option: RPCOption,
+    ) -> Result<TransferLeaderResponse<C>, RPCError<C>> {
+        let (target, to) = (self.target.get(), request.to_node_id());
+        let request =
+            target.link.codec.transfer_request(request.from_leader(), request.last_log_id(), to);
+        let refusal = target.call(request, option.soft_ttl(), Codec::read_transfer_answer).await;
+        refusal.map(wire::transfer_response).map_err(|it| rpc_error(RPCTypes::TransferLeader, it))
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: C::Vote,
+        snapshot: SnapshotOf<C, D>,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
+        option: RPCOption,
+    ) -> Result<SnapshotResponse<C>, StreamingError<C>> {
+        let target = self.target.get();
+        let send = async {
+            let request = target.link.codec.snapshot_request(&vote, wire::meta(snapshot.meta));
+            let request = request.map_err(|error| target.unreachable(error))?;
+            let (snapshots, data) = (self.snapshots.clone(), snapshot.snapshot);
+            let body = SnapshotBody::later(async move { snapshots.body(data).await });
+            let within = option.soft_ttl();
+            target.send_snapshot(request, body, within, Codec::read_vote_answer, |_| false).await
+        };
+        tokio::select! {
+            biased;
+            closed = cancel => Err(closed.into()),
+            answer = send => {
+                let answer = answer.map_err(|fault| rpc_error(RPCTypes::InstallSnapshot, fault))?;
+                Ok(SnapshotResponse::new(answer.vote))
+            }
+        }
+    }
+}
+
+impl<C, D> fmt::Debug for Client<C, D> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.target.fmt(f)
+    }
+}

@@ -1,1 +1,127 @@
-../../openraft-010/src/follower.rs
+//! The follower's side of appends and heartbeats.
+
+use crate::wire::{self, Ten};
+use crate::{RaftTypes, release};
+use futures_util::{FutureExt, StreamExt, stream};
+use openraft::Raft;
+use openraft::raft::AppendEntriesRequest;
+use openraft::storage::RaftStateMachine;
+use raftwire::MemberId;
+use raftwire::raftpb::{Message, MessageType};
+use raftwire::transport::Alarm;
+use raftwire_openraft_core::internal::{Caller, Link, Outcome, Place, REQUESTS_MAX, failure};
+use std::collections::HashMap;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Poll, ready};
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+/// A stream of appends ends after this long without one, so that an idle group has no task. The next append opens
+/// another one, and the leader does not notice it.
+const IDLE: Duration = Duration::from_secs(1);
+
+type Streams<C> = HashMap<MemberId, (Caller, mpsc::Sender<AppendEntriesRequest<C>>)>;
+
+pub(crate) struct Follower<C: RaftTypes, S: RaftStateMachine<C>> {
+    link: Arc<Link<Ten<C>>>,
+    raft: Raft<C, S>,
+    /// The newest stream of appends from each peer.
+    streams: Mutex<Streams<C>>,
+}
+
+impl<C: RaftTypes, S: RaftStateMachine<C>> Follower<C, S> {
+    pub(crate) fn new(link: Arc<Link<Ten<C>>>, raft: Raft<C, S>) -> Arc<Self> {
+        Arc::new(Self { link, raft, streams: Mutex::default() })
+    }
+
+    fn streams(&self) -> MutexGuard<'_, Streams<C>> {
+        self.streams.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Takes an append or a heartbeat.
+    pub(crate) fn receive(self: &Arc<Self>, caller: Caller, message: Message) {
+        let is_heartbeat = message.message_type == MessageType::HEARTBEAT;
+        match self.link.read_append(caller.peer, message).map(wire::append_request) {
+            Ok(request) if is_heartbeat => {
+                self.link.spawn(
+                    Place::Heartbeat,
+                    caller,
+                    self.clone().answer_heartbeat(caller, request),
+                );
+            }
+            Ok(request) => self.append(caller, request),
+            Err(refusal) => self.link.answer(caller, *refusal),
+        }
+    }
+
+    async fn answer_heartbeat(self: Arc<Self>, caller: Caller, request: AppendEntriesRequest<C>) {
+        let Self { link, raft, .. } = &*self;
+        match release::append_entries(raft, request).await.map(release::outcome) {
+            Ok(outcome) => link.answer_append(caller, 1, &outcome),
+            Err(error) => link.answer(caller, failure(error)),
+        }
+    }
+
+    /// Adds an append to the stream of its call. The first append of a call replaces the stream of the last one.
+    fn append(self: &Arc<Self>, caller: Caller, mut request: AppendEntriesRequest<C>) {
+        let mut streams = self.streams();
+        if let Some((_, stream)) = streams.get(&caller.peer).filter(|(known, _)| *known == caller) {
+            match stream.try_send(request) {
+                Err(mpsc::error::TrySendError::Closed(unsent)) => request = unsent,
+                // Only a faulty leader fills the channel.
+                _ => return,
+            }
+        }
+        let (stream, requests) = mpsc::channel(REQUESTS_MAX);
+        let _ = stream.try_send(request);
+        streams.insert(caller.peer, (caller, stream));
+        drop(streams);
+        self.link.spawn(Place::Append, caller, self.clone().serve_stream(caller, requests));
+    }
+
+    /// Passes the appends of a call to raft. One answer covers all results that are ready together.
+    async fn serve_stream(
+        self: Arc<Self>,
+        caller: Caller,
+        mut requests: mpsc::Receiver<AppendEntriesRequest<C>>,
+    ) {
+        let Self { link, raft, .. } = &*self;
+        let (mut alarm, mut idle_since) = (Alarm::default(), None);
+        let requests = stream::poll_fn(move |cx| {
+            if let Poll::Ready(next) = requests.poll_recv(cx) {
+                idle_since = None;
+                return Poll::Ready(next);
+            }
+            ready!(alarm.poll(*idle_since.get_or_insert_with(Instant::now) + IDLE, cx));
+            requests.close();
+            requests.poll_recv(cx)
+        });
+        // A stream keeps the appends in order. Separate calls of `append_entries` could be reordered while raft's queue is full.
+        // The leader would then assume that this follower has lost its log.
+        let mut results = pin!(raft.stream_append(requests).fuse());
+        let (mut next, mut is_following) = (results.next().await, false);
+        while let Some(Ok(Ok(mut acked))) = next {
+            let mut count = 1;
+            let mut ready = results.next().now_or_never();
+            while let Some(Some(Ok(Ok(later)))) = ready {
+                (acked, count, ready) = (later, count + 1, results.next().now_or_never());
+            }
+            if !std::mem::replace(&mut is_following, true) {
+                link.follow(caller.peer);
+            }
+            link.answer(caller, link.codec.append_answer(count, &Outcome::Accepted(acked)));
+            next = match ready {
+                Some(ready) => ready,
+                None => results.next().await,
+            };
+        }
+        match next {
+            Some(Ok(refusal)) => link.answer_append(caller, 1, &release::outcome(refusal)),
+            Some(Err(error)) => link.answer(caller, failure(error)),
+            None => {}
+        }
+        self.streams().retain(|_, (_, stream)| !stream.is_closed());
+    }
+}

@@ -1,1 +1,115 @@
-../../openraft-010/src/forwarder.rs
+//! Writes and reads on any node.
+
+use crate::wire::Ten;
+use crate::{RaftTypes, release};
+use futures_util::StreamExt;
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::{ClientWriteError, Fatal, RaftError};
+use openraft::raft::ClientWriteResponse;
+use openraft::storage::RaftStateMachine;
+use openraft::type_config::alias::LogIdOf;
+use openraft::{Raft, ReadPolicy};
+use raftwire_openraft_core::BoxError;
+use raftwire_openraft_core::internal::{Answers, BoxFuture, Local, NotWritten, ReadMark, Written};
+
+raftwire_openraft_core::define_forwarder!(Ten, RaftTypes);
+
+/// The raft of this node.
+pub(crate) struct Own<C: RaftTypes, S: RaftStateMachine<C>>(pub(crate) Raft<C, S>);
+
+impl<C: RaftTypes, S: RaftStateMachine<C>> Own<C, S> {
+    fn check_running(&self) -> Result<(), NotWritten> {
+        match &self.0.metrics().borrow_watched().running_state {
+            Ok(()) => Ok(()),
+            Err(error) => Err(NotWritten::Refused(error.to_string())),
+        }
+    }
+}
+
+fn not_written<C: RaftTypes>(error: ClientWriteError<C>) -> NotWritten {
+    match error {
+        // Once the entry is in the log, the error is `LogEntryDiscarded`.
+        ClientWriteError::ForwardToLeader(error) => NotWritten::Refused(error.to_string()),
+        error => NotWritten::Unknown(error.to_string()),
+    }
+}
+
+impl<C: RaftTypes, S: RaftStateMachine<C>> Local<Ten<C>, C::R> for Own<C, S> {
+    fn current_leader(&self) -> Option<C::NodeId> {
+        self.0.server_metrics().borrow_watched().current_leader.clone()
+    }
+
+    fn leader<'a>(&'a self, old: Option<&'a C::NodeId>) -> BoxFuture<'a, Option<C::NodeId>> {
+        let mut metrics = self.0.server_metrics();
+        Box::pin(async move {
+            loop {
+                let leader = metrics.borrow_watched().current_leader.clone();
+                if leader.is_some() && leader.as_ref() != old {
+                    return leader;
+                }
+                metrics.changed().await.ok()?;
+            }
+        })
+    }
+
+    fn write(&self, command: C::D) -> BoxFuture<'_, Written<LogIdOf<C>, C::R>> {
+        Box::pin(async move {
+            self.check_running()?;
+            match self.0.client_write(command).await {
+                Ok(ClientWriteResponse { log_id, data, .. }) => Ok((log_id, data)),
+                Err(RaftError::APIError(error)) => Err(not_written(error)),
+                Err(error) => Err(NotWritten::Unknown(error.to_string())),
+            }
+        })
+    }
+
+    fn write_all<'a>(
+        &'a self,
+        commands: Vec<C::D>,
+        answer: Answers<'a, LogIdOf<C>, C::R>,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let (mut left, stopped) =
+                (commands.len(), |it: Fatal<C>| NotWritten::Unknown(it.to_string()));
+            let all = async {
+                self.check_running()?;
+                let mut results = release::write_many(&self.0, commands).await.map_err(stopped)?;
+                while left > 0 {
+                    let result =
+                        results.next().await.unwrap_or(Err(Fatal::Stopped)).map_err(stopped)?;
+                    answer(result.map(|it| (it.log_id, it.response)).map_err(not_written));
+                    left -= 1;
+                }
+                Ok::<_, NotWritten>(())
+            };
+            if let Err(error) = all.await {
+                (0..left).for_each(|_| answer(Err(error.clone())));
+            }
+        })
+    }
+
+    fn read(&self) -> BoxFuture<'_, Result<Option<LogIdOf<C>>, BoxError>> {
+        Box::pin(async move {
+            let linearizer = self.0.get_read_linearizer(ReadPolicy::ReadIndex).await?;
+            Ok(Some(linearizer.read_log_id().log_id().clone()))
+        })
+    }
+
+    fn last_log_id(&self) -> BoxFuture<'_, Option<LogIdOf<C>>> {
+        Box::pin(async move {
+            // Raft publishes its metrics before it answers any call.
+            self.0.is_initialized().await.ok()?;
+            self.0.data_metrics().borrow_watched().last_log.clone()
+        })
+    }
+
+    fn applied(&self, mark: ReadMark<Ten<C>>) -> BoxFuture<'_, Option<()>> {
+        let mut metrics = self.0.metrics();
+        Box::pin(async move {
+            while !mark.is_reached(metrics.borrow_watched().last_applied.as_ref()) {
+                metrics.changed().await.ok()?;
+            }
+            Some(())
+        })
+    }
+}

@@ -77,30 +77,18 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
-mod bounds;
-mod release;
-mod snapshots;
-
-// These modules are links to those of the stable adapter, so `cargo vendor` copies them. For `no_links`, see build.rs.
-#[cfg_attr(no_links, path = "../../openraft-010/src/appends.rs")]
 mod appends;
-#[cfg_attr(no_links, path = "../../openraft-010/src/client.rs")]
+mod bounds;
 mod client;
-#[cfg_attr(no_links, path = "../../openraft-010/src/follower.rs")]
 mod follower;
-#[cfg_attr(no_links, path = "../../openraft-010/src/forwarder.rs")]
 mod forwarder;
-#[cfg_attr(no_links, path = "../../openraft-010/src/host.rs")]
 mod host;
-#[cfg_attr(no_links, path = "../../openraft-010/src/memory_log.rs")]
 mod memory_log;
-#[cfg_attr(no_links, path = "../../openraft-010/src/network.rs")]
 mod network;
-#[cfg_attr(no_links, path = "../../openraft-010/src/server.rs")]
+mod release;
 mod server;
-#[cfg_attr(no_links, path = "../../openraft-010/src/types.rs")]
+mod snapshots;
 mod types;
-#[cfg_attr(no_links, path = "../../openraft-010/src/wire/mod.rs")]
 mod wire;
 
 pub use bounds::{LeaderIdParts, RaftTypes, TypeConfig};

@@ -1,4 +1,4 @@
-//! What differs between the alpha and a stable 0.10.
+//! Converts between the types of the alpha and those of the shared core.
 
 use crate::bounds::{LeaderIdParts, RaftTypes};
 use crate::wire::Ten;
@@ -18,9 +18,6 @@ use raftwire_openraft_core::BoxError;
 use raftwire_openraft_core::internal::{Ballot, Codec, Content, Leader, Outcome, Release};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Of the requests that end with the log id of a result, the alpha takes the newest as answered.
-pub(crate) const CREDITS_NEWEST_REQUEST: bool = true;
 
 type Members<C> = <Ten<C> as Release>::Membership;
 

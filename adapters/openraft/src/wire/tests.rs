@@ -1,1 +1,0 @@
-../../../openraft-010/src/wire/tests.rs
