@@ -17,7 +17,7 @@ fn without_indentation(text: &str) -> String {
 #[test]
 fn each_block_of_rust_is_a_part_of_a_compiled_file() {
     let files = [
-        include_str!("../src/guide.rs"),
+        include_str!("../src/prompt.rs"),
         include_str!("../src/state.rs"),
         include_str!("../src/api.rs"),
         include_str!("../src/node.rs"),

@@ -1,1 +1,0 @@
-../../kv/src/disk.rs

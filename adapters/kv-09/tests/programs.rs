@@ -1,1 +1,0 @@
-../../kv/tests/programs.rs
