@@ -82,7 +82,7 @@ pub async fn run<S>(start: impl AsyncFnOnce(&Options, u8) -> Result<S>) -> Resul
             let filter = Targets::new().with_target("raftwire", LevelFilter::INFO);
             tracing_subscriber::registry().with(log).with(filter).init();
             let secret = std::env::var("REGISTER_SECRET").ok();
-            let file = format!("register-data/{id}.json").into();
+            let file = format!("register-data/{id}.store").into();
             let _service =
                 start(&Options { id, addresses, raft_addresses, secret, file }, step).await?;
             std::future::pending().await

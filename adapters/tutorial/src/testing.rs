@@ -16,7 +16,7 @@ impl Cluster {
             addresses: on_loopback(self.0.iter().map(|port| port.address().port())),
             raft_addresses: Default::default(),
             secret: Some("the secret of this test".into()),
-            file: self.1.path().join(format!("{id}.json")),
+            file: self.1.path().join(format!("{id}.store")),
         }
     }
 }

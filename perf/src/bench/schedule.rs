@@ -1,16 +1,10 @@
 //! Tells proposers and clients when their next operation begins.
 
 use std::io;
-use std::os::fd::OwnedFd;
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
-use rustix::time::{
-    Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create,
-    timerfd_settime,
-};
-use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
+use raftwire_relay::Timer;
 
 /// When the operations of a run begin.
 #[derive(Debug)]
@@ -73,43 +67,6 @@ fn due(number: u64, rate: u64) -> Duration {
     Duration::from_nanos(u64::try_from(ns).unwrap_or(u64::MAX))
 }
 
-/// A precise timer. Those of tokio have a resolution of 1 ms, which is longer than a commit.
-#[derive(Debug)]
-pub(super) struct Timer(AsyncFd<OwnedFd>);
-
-impl Timer {
-    /// Creates a timer on the current runtime.
-    #[expect(unsafe_code, reason = "tokio has deprecated the safe constructors of `AsyncFd`")]
-    pub(super) fn new() -> io::Result<Self> {
-        let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
-        let timer = timerfd_create(TimerfdClockId::Monotonic, flags)?;
-        // SAFETY: an `OwnedFd` stays the same open file, and nothing takes it out of the `AsyncFd`.
-        let registered = unsafe { AsyncFd::register_with_interest(timer, Interest::READABLE) };
-        Ok(Self(registered.map_err(io::Error::from)?))
-    }
-
-    pub(super) async fn sleep(&self, time: Duration) -> io::Result<()> {
-        if time.is_zero() {
-            return Ok(());
-        }
-        let once = Itimerspec {
-            it_interval: Timespec { tv_sec: 0, tv_nsec: 0 },
-            it_value: Timespec {
-                tv_sec: i64::try_from(time.as_secs()).unwrap_or(i64::MAX),
-                tv_nsec: time.subsec_nanos().into(),
-            },
-        };
-        timerfd_settime(&self.0, TimerfdTimerFlags::empty(), &once)?;
-        loop {
-            let mut ready = self.0.readable().await?;
-            let read = ready.try_io(|timer| Ok(rustix::io::read(timer, &mut [0; 8])?));
-            if let Ok(result) = read {
-                return result.map(drop);
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -120,18 +77,5 @@ mod tests {
         assert_eq!(due(3, 3), Duration::from_secs(1));
         assert_eq!(due(1, 1000), Duration::from_millis(1));
         assert_eq!(due(u64::MAX, 1), Duration::from_nanos(u64::MAX));
-    }
-
-    #[test]
-    fn never_wakes_early() {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
-        runtime.block_on(async {
-            let timer = Timer::new().unwrap();
-            for us in [0, 50, 700, 2500] {
-                let (time, began) = (Duration::from_micros(us), Instant::now());
-                timer.sleep(time).await.unwrap();
-                assert!(began.elapsed() >= time);
-            }
-        });
     }
 }

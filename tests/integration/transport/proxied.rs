@@ -15,8 +15,7 @@ async fn pair_through_proxies(
     let [(one, first), (two, second)] = [1, 2].map(|id| Member::listening(config_with(id, &set)));
     let scheme = if first.is_tls() { "https" } else { "http" };
     let members = [one, two];
-    let proxies =
-        [Proxy::start(address_of(&first), 1).await, Proxy::start(address_of(&second), 2).await];
+    let proxies = [Proxy::start(address_of(&first), 1), Proxy::start(address_of(&second), 2)];
     proxies.iter().for_each(|proxy| proxy.refuse_streams(refuses_streams));
     for (member, (id, proxy)) in members.iter().zip([(2, &proxies[1]), (1, &proxies[0])]) {
         let url = format!("{scheme}://{}", proxy.address).parse().unwrap();
@@ -99,7 +98,7 @@ async fn a_peer_that_is_gone_without_a_word_costs_a_bounded_queue_for_the_read_t
     .await;
     let [one, two] = &members;
     wait_until("all streams", || all_open(&one.peer(2)) && all_open(&two.peer(1))).await;
-    proxies.iter().for_each(|proxy| proxy.silence(true));
+    proxies.iter().for_each(Proxy::silence);
     let is_closed = |peer: PeerStats| {
         peer.streams.iter().all(|it| !it.is_incoming_open && !it.is_outgoing_open)
     };
@@ -120,10 +119,7 @@ async fn a_peer_that_is_gone_without_a_word_costs_a_bounded_queue_for_the_read_t
     assert!(refused > 0, "{index} messages were accepted");
     assert_eq!(one.queue(MSGAPP), QueueLevel::default());
     // The peer is back.
-    for proxy in &proxies {
-        proxy.silence(false);
-        proxy.cut();
-    }
+    proxies.iter().for_each(Proxy::cut);
     wait_until("all streams", || all_open(&one.peer(2)) && all_open(&two.peer(1))).await;
     one.recorder.losses();
     two.recorder.messages();

@@ -2,14 +2,16 @@
 
 #[path = "../cli.rs"]
 mod cli;
-#[path = "../file.rs"]
-mod file;
+#[path = "../../../kv/src/disk.rs"]
+mod disk;
 #[path = "../grpc.rs"]
 mod grpc;
 mod old;
 #[cfg(test)]
 mod partition;
 mod service;
+mod state;
+#[path = "../../../kv-09/src/store.rs"]
 mod store;
 #[cfg(test)]
 #[path = "../testing.rs"]
@@ -31,7 +33,7 @@ async fn main() -> Result<()> {
 }
 
 async fn start(options: &Options, step: u8) -> Result<Service> {
-    let (id, store) = (options.id, Store::open(&options.file)?);
+    let (id, store) = (options.id, Store::open(&options.file).await?);
     let listener = TcpListener::bind(&options.addresses[&id]).await?;
     match step {
         0 => step_0(id, options, store, listener).await,

@@ -1,6 +1,5 @@
 use crate::{Result, cli::retry, start, testing::Cluster};
 use raftwire_openraft::member_of;
-use raftwire_testkit::until;
 
 #[tokio::test]
 async fn a_node_catches_up_after_a_partition() -> Result<()> {
@@ -10,9 +9,12 @@ async fn a_node_catches_up_after_a_partition() -> Result<()> {
         nodes.push(start(&cluster.options(id), 4).await?);
     }
     let transport = |id: usize| nodes[id - 1].host.as_ref().unwrap().transport();
-    let word_of_3 = || nodes[2].store.word();
+    let expect_at_3 = async |expected: &str| match nodes[2].word().await {
+        word if word == expected => Ok(()),
+        word => Err(format!("node 3 has {word}").into()),
+    };
     retry(async || nodes[0].set("blue".into()).await).await?;
-    until(|| (word_of_3() == "blue").then_some(())).await;
+    retry(async || expect_at_3("blue").await).await?;
 
     // Cut node 3 off, in both directions. The other two still have a quorum.
     for other in [1, 2] {
@@ -20,7 +22,7 @@ async fn a_node_catches_up_after_a_partition() -> Result<()> {
         transport(other).cut_to(member_of(&3));
     }
     retry(async || nodes[0].set("green".into()).await).await?;
-    assert_eq!(word_of_3(), "blue");
+    expect_at_3("blue").await?;
 
     let carried_to_3 = || [1, 2].map(|id| transport(id).status(member_of(&3)).carried);
     let before = carried_to_3();
@@ -28,7 +30,7 @@ async fn a_node_catches_up_after_a_partition() -> Result<()> {
         transport(3).mend_peer(member_of(&other));
         transport(other).mend_peer(member_of(&3));
     }
-    until(|| (word_of_3() == "green").then_some(())).await;
+    retry(async || expect_at_3("green").await).await?;
 
     // The old network could have delivered the word too.
     assert_ne!(carried_to_3(), before, "raftwire has carried nothing");

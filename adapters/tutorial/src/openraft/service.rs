@@ -25,7 +25,7 @@ pub fn config() -> Arc<Config> {
 #[derive(Clone)]
 pub struct Service {
     raft: Raft,
-    pub store: Store,
+    store: Store,
     pub host: Option<Host>,
     forwarder: Option<Forwarder<Types>>,
     registry: Registry,
@@ -72,9 +72,13 @@ impl Service {
         }
     }
 
-    fn status(&self) -> String {
+    pub async fn word(&self) -> String {
+        self.store.read(|state| state.word.clone()).await
+    }
+
+    async fn status(&self) -> String {
         let metrics = self.raft.metrics().borrow().clone();
-        let mut text = format!("node {} has {:?}\n", metrics.id, self.store.word());
+        let mut text = format!("node {} has {:?}\n", metrics.id, self.word().await);
         let Some(host) = &self.host else { return text };
         for id in metrics.membership_config.voter_ids().filter(|id| *id != metrics.id) {
             let status = host.transport().status(member_of(&id));
@@ -88,7 +92,7 @@ impl Methods for Service {
     async fn answer(&self, method: &str, body: String) -> Result<String> {
         match method {
             "set" => self.set(body).await.map(|()| "stored".into()),
-            "status" => Ok(self.status()),
+            "status" => Ok(self.status().await),
             "metrics" => Ok(TextEncoder::new().encode_to_string(&self.registry.gather())?),
             _ if self.has_old_methods => old::answer(&self.raft, method, body).await,
             _ => Err(format!("there is no method {method}").into()),

@@ -2,7 +2,6 @@
 
 #[path = "../cli.rs"]
 mod cli;
-#[path = "../file.rs"]
 mod file;
 #[path = "../grpc.rs"]
 mod grpc;

@@ -16,11 +16,10 @@ use super::options::{Load, Operation};
 use super::security;
 use crate::bench::distance::Traffic;
 use crate::bench::error::{BenchError, Fault};
+use crate::bench::launch::Launched;
 use crate::bench::objects::Objects;
 use crate::bench::process::Contender;
-use crate::bench::relay::Relays;
 use crate::bench::report::row::COMPRESSING;
-use crate::bench::scratch::Scratch;
 use crate::grpc::{Channel, Target};
 use crate::member::Member;
 use crate::member::process::Process;
@@ -57,11 +56,9 @@ impl AnyClients {
 
 #[derive(Debug)]
 pub(super) struct Cluster {
-    name: String,
     load: Load,
-    /// Once the authentication is on, their targets have the token of root.
-    members: Vec<Member>,
-    relays: Option<Relays>,
+    /// Once the authentication is on, the targets of its members have the token of root.
+    launched: Launched<Member>,
     warm_up_min: Duration,
     certificate: Option<PathBuf>,
     /// The program with etcd's Go client, if the load uses it.
@@ -70,8 +67,6 @@ pub(super) struct Cluster {
     objects: Rc<Objects>,
     /// The revision at which the members were compared last.
     compared: i64,
-    // Dropped after the processes have ended.
-    scratch: Scratch,
 }
 
 impl Cluster {
@@ -83,51 +78,40 @@ impl Cluster {
         go_client: Option<&Contender>,
         seed: u64,
     ) -> Result<Self, BenchError> {
-        let mut cluster = Self {
-            name: contender.about.contender.clone(),
+        let (name, mut certificate) = (&contender.about.contender, None);
+        let found = |launched: &mut Launched<Member>| {
+            let (mut scheme, mut flags, mut tls) = ("http", Vec::new(), None);
+            if load.has_tls() {
+                let (for_clients, file, more) = security::tls(launched.folder())?;
+                (scheme, flags, tls, certificate) = ("https", more, Some(for_clients), Some(file));
+            }
+            launched.bypass_relays(true);
+            let (relay, count) = (|own| launched.in_front_of(own), load.members.into());
+            launched.members =
+                Member::founders_behind(relay, count, launched.folder(), scheme, &flags)?;
+            for member in &mut launched.members {
+                member.target.tls.clone_from(&tls);
+                member.compresses = name == COMPRESSING;
+                member.commits_early = load.distance.round_trip_us.is_some();
+                member.start(&contender.as_member())?;
+            }
+            Ok(())
+        };
+        let load_name = format!("{} {}", load.operation.name(), load.name());
+        Ok(Self {
+            launched: Launched::start(name, &load_name, load.distance, folder, found)?,
             load: *load,
-            members: Vec::new(),
             warm_up_min: FIRST_WARM_UP_MIN * u32::from(!load.distance.is_loopback()),
-            relays: Relays::start(load.distance)
-                .map_err(|source| BenchError::io("the relays", source))?,
-            certificate: None,
+            certificate,
             go_client: go_client.filter(|_| load.is_go).cloned(),
             objects: Rc::new(Objects::new(load.objects as usize, load.values, seed)),
             // The revision of a store without changes.
             compared: 1,
-            scratch: Scratch::inside(folder)?,
-        };
-        cluster.start_members(contender).map_err(|fault| cluster.failed(fault))?;
-        Ok(cluster)
+        })
     }
 
     pub(super) fn folder(&self) -> &Path {
-        self.scratch.path()
-    }
-
-    fn start_members(&mut self, contender: &Contender) -> Result<(), Fault> {
-        let (mut scheme, mut flags, mut tls) = ("http", Vec::new(), None);
-        if self.load.has_tls() {
-            let (for_clients, certificate, more) = security::tls(self.folder())?;
-            (scheme, flags, tls, self.certificate) =
-                ("https", more, Some(for_clients), Some(certificate));
-        }
-        self.bypass_relays(true);
-        let relay = |own| self.relays.as_ref().map_or(Ok(own), |relays| relays.in_front_of(own));
-        self.members = Member::founders_behind(
-            relay,
-            self.load.members.into(),
-            self.folder(),
-            scheme,
-            &flags,
-        )?;
-        for member in &mut self.members {
-            member.target.tls.clone_from(&tls);
-            member.compresses = self.name == COMPRESSING;
-            member.commits_early = self.load.distance.round_trip_us.is_some();
-            member.start(&contender.as_member())?;
-        }
-        Ok(())
+        self.launched.folder()
     }
 
     /// Stores the objects, and does a fixed number of operations.
@@ -139,7 +123,7 @@ impl Cluster {
         // A slow contender may need several times the length of a trial for these operations.
         let expected = 4 * length;
         // With relays, the report omits this memory figure, so one operation is enough.
-        let count = if self.relays.is_some() { 1 } else { self.load.same_work(length) };
+        let count = if self.load.distance.is_loopback() { self.load.same_work(length) } else { 1 };
         let prepare = async {
             let members = self.leader_first().await?;
             if self.load.has_users {
@@ -157,7 +141,7 @@ impl Cluster {
             self.compare(&members, revision).await?;
             Ok(peak_bytes.iter().sum())
         };
-        in_time(expected, prepare).await.map_err(|fault| self.failed(fault))
+        in_time(expected, prepare).await.map_err(|fault| self.launched.failed(fault))
     }
 
     /// Measures one run, after a short run that is not measured.
@@ -168,12 +152,12 @@ impl Cluster {
     ) -> Result<Measured, BenchError> {
         for _ in 0..ATTEMPTS_MAX {
             let measured = in_time(length, self.try_trial(length, seed)).await;
-            if let Some(measured) = measured.map_err(|fault| self.failed(fault))? {
+            if let Some(measured) = measured.map_err(|fault| self.launched.failed(fault))? {
                 return Ok(measured);
             }
             self.warm_up_min = FIRST_WARM_UP_MIN;
         }
-        Err(self.failed(format!("the leader changed in {ATTEMPTS_MAX} trials in a row").into()))
+        Err(self.launched.failed(format!("the leader changed in {ATTEMPTS_MAX} trials in a row")))
     }
 
     /// Runs one trial. Returns `None` if the members use relays and the leader has changed.
@@ -181,7 +165,7 @@ impl Cluster {
     /// The clients are then no longer at the intended leader or follower.
     async fn try_trial(&mut self, length: Duration, seed: u64) -> Result<Option<Measured>, Fault> {
         let (members, mut clients) = self.connect(seed).await?;
-        self.bypass_relays(false);
+        self.launched.bypass_relays(false);
         let warm_up = (length / WARM_UP_PART).max(std::mem::take(&mut self.warm_up_min));
         clients.run(Length::WarmUp(warm_up)).await?;
 
@@ -190,13 +174,13 @@ impl Cluster {
         let revision = revision(&members).await?;
         let before = usage()?;
         let memory = MemoryWatch::start(processes.clone());
-        let relayed = self.relayed_bytes();
+        let relayed = self.launched.relayed_bytes();
         let run = clients.run(Length::Trial(length)).await?;
         let traffic = Traffic {
-            relayed_bytes: self.relayed_bytes() - relayed,
+            relayed_bytes: self.launched.relayed_bytes() - relayed,
             value_bytes: run.puts * u64::from(self.load.value_bytes),
         };
-        self.bypass_relays(true);
+        self.launched.bypass_relays(true);
         // Followers may still be behind.
         let revision_after = self::revision(&members).await?;
         let after = usage()?;
@@ -212,16 +196,9 @@ impl Cluster {
         self.compare(&members, revision_after).await?;
 
         let used = before.iter().zip(&after).map(|(before, after)| after.since(before));
-        let is_in_place = self.relays.is_none() || leadership(&self.members).await?.leader == 0;
+        let is_in_place = self.load.distance.is_loopback()
+            || leadership(&self.launched.members).await?.leader == 0;
         Ok(is_in_place.then(|| Measured::new(&run, used.collect(), peak_bytes, traffic)))
-    }
-
-    fn bypass_relays(&self, is_bypassed: bool) {
-        self.relays.iter().for_each(|relays| relays.bypass(is_bypassed));
-    }
-
-    fn relayed_bytes(&self) -> u64 {
-        self.relays.as_ref().map_or(0, Relays::bytes)
     }
 
     /// Returns a connection to each member as the user root, and the clients of the load.
@@ -230,7 +207,10 @@ impl Cluster {
         if self.load.has_users {
             let member = Channel::connect(self.targets(None).swap_remove(0)).await?;
             let root = security::log_in(&member, security::ROOT).await?;
-            self.members.iter_mut().for_each(|member| member.target.token = Some(root.clone()));
+            self.launched
+                .members
+                .iter_mut()
+                .for_each(|member| member.target.token = Some(root.clone()));
             token = Some(security::log_in(&member, security::CLIENT).await?);
         }
         let members = self.leader_first().await?;
@@ -247,23 +227,23 @@ impl Cluster {
     }
 
     fn processes(&self) -> Vec<u32> {
-        self.members.iter().filter_map(|member| member.with_process(Process::id)).collect()
+        self.launched.members.iter().filter_map(|member| member.with_process(Process::id)).collect()
     }
 
     fn targets(&self, token: Option<&String>) -> Vec<Target> {
         let target = |member: &Member| Target { token: token.cloned(), ..member.target.clone() };
-        self.members.iter().map(target).collect()
+        self.launched.members.iter().map(target).collect()
     }
 
     /// Waits until all members serve clients. Moves the leader to the front.
     async fn leader_first(&mut self) -> Result<Vec<Channel>, String> {
         let serve = async || {
-            let (now, channels) = agreed(&self.members).await?;
+            let (now, channels) = agreed(&self.launched.members).await?;
             revision(&channels).await.map(|_| (now.leader, channels))
         };
         let served = patiently("the members do not serve clients", serve);
-        let (leader, mut channels) = while_alive(&self.members, served).await?;
-        self.members.rotate_left(leader);
+        let (leader, mut channels) = while_alive(&self.launched.members, served).await?;
+        self.launched.members.rotate_left(leader);
         channels.rotate_left(leader);
         Ok(channels)
     }
@@ -285,11 +265,6 @@ impl Cluster {
             members[0].compact(revision).await?;
         }
         Ok(())
-    }
-
-    fn failed(&self, fault: Fault) -> BenchError {
-        let load = format!("{} {}", self.load.operation.name(), self.load.name());
-        fault.of(&self.name, &load, &self.scratch)
     }
 }
 

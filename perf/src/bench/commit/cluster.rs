@@ -1,32 +1,20 @@
-//! A cluster of one contender with a process for each member. The first member leads.
+//! Runs proposals on a cluster with a process for each member, and compares the members. The first member leads.
 
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-
 use super::protocol::{Checked, Connect, Elected, Founder, Ran, Run, Sample, Start, Usage};
 use super::trace::Paths;
 use crate::bench::distance::{Distance, Traffic};
 use crate::bench::error::{BenchError, Fault};
-use crate::bench::process::{CLUSTER, Consumed, Contender, Nothing, Process, Url};
-use crate::bench::relay::{Relays, address_in};
-use crate::bench::scratch::Scratch;
+use crate::bench::launch::Launched;
+use crate::bench::process::{CLUSTER, Consumed, Contender, Nothing, Process};
 use crate::bench::syscalls::Counter;
 use crate::bench::trial::Trial;
-use crate::member::log;
 
 #[derive(Debug)]
-pub(crate) struct Cluster {
-    name: String,
-    load: String,
-    members: Vec<Process>,
-    relays: Option<Relays>,
-    // Dropped after the processes have ended.
-    scratch: Scratch,
-}
+pub(crate) struct Cluster(Launched<Process>);
 
 /// The defaults of etcd since 3.6.
 const SNAPSHOT_ENTRIES: u64 = 10_000;
@@ -58,45 +46,34 @@ impl Cluster {
         folder: &Path,
         load: &str,
     ) -> Result<Self, BenchError> {
-        let mut cluster = Self {
-            name: contender.about.contender.clone(),
-            load: load.to_owned(),
-            members: Vec::new(),
-            relays: Relays::start(distance)
-                .map_err(|source| BenchError::io("the relays", source))?,
-            scratch: Scratch::inside(folder)?,
+        let found = |launched: &mut Launched<Process>| {
+            launched.spawn(contender, members.into())?;
+            let mut founders = Vec::new();
+            for (at, id) in (1..=members.into()).enumerate() {
+                let dir = launched.folder().join(format!("member-{id}"));
+                let start = Start {
+                    id,
+                    cluster: CLUSTER.to_owned(),
+                    dir: dir.to_string_lossy().into_owned(),
+                    snapshot_entries: SNAPSHOT_ENTRIES,
+                    catch_up_entries: CATCH_UP_ENTRIES,
+                };
+                let url = launched.start_node(at, |_| start, ANSWER_TIME_MAX)?;
+                founders.push(Founder { id, url });
+            }
+            let connect = Connect { members: founders };
+            launched.ask_all::<Nothing>("connect", connect, ANSWER_TIME_MAX)?;
+            launched.ask::<Elected>(0, "campaign", Nothing {}, CAMPAIGN_TIME_MAX)?;
+            Ok(())
         };
-        let founded = cluster.found(contender, members.into());
-        founded.map_err(|reason| cluster.failed(reason))?;
+        let name = &contender.about.contender;
+        let mut cluster = Self(Launched::start(name, load, distance, folder, found)?);
+        cluster.settle().map_err(|reason| cluster.0.failed(reason))?;
         Ok(cluster)
     }
 
     pub(super) fn folder(&self) -> &Path {
-        self.scratch.path()
-    }
-
-    fn found(&mut self, contender: &Contender, members: u64) -> Result<(), String> {
-        let mut founders = Vec::new();
-        for id in 1..=members {
-            self.members.push(Process::start(contender, Some(&log::path(self.folder(), id)))?);
-            let dir = self.scratch.path().join(format!("member-{id}"));
-            let start = Start {
-                id,
-                cluster: CLUSTER.to_owned(),
-                dir: dir.to_string_lossy().into_owned(),
-                snapshot_entries: SNAPSHOT_ENTRIES,
-                catch_up_entries: CATCH_UP_ENTRIES,
-            };
-            let Url { mut url } = self.ask(id, "start", start, ANSWER_TIME_MAX)?;
-            if let Some(relays) = &self.relays {
-                let relay = address_in(&url).and_then(|member| relays.in_front_of(member));
-                url = format!("http://{}", relay.map_err(|error| error.to_string())?);
-            }
-            founders.push(Founder { id, url });
-        }
-        self.ask_all::<Nothing>("connect", Connect { members: founders })?;
-        self.ask::<Elected>(1, "campaign", Nothing {}, CAMPAIGN_TIME_MAX)?;
-        self.settle().map(drop)
+        self.0.folder()
     }
 
     /// Measures one run, after a short run that is not measured. Adds sampled commits to `paths`.
@@ -108,14 +85,17 @@ impl Cluster {
         let warm_up = Run { duration_ms: (run.duration_ms / WARM_UP_PART).max(1), ..run };
         let warm = self.run(warm_up)?.0;
         let sample_every = (warm.ops * WARM_UP_PART / SAMPLES_PER_TRIAL).max(1);
-        for member in &self.members {
+        for member in &self.0.members {
             member.reset_peak_memory();
         }
-        let relayed = self.relayed_bytes();
+        let relayed = self.0.relayed_bytes();
         let (ran, used) = if let Some(paths) = paths {
             self.sample(sample_every)?;
             let ran = self.run(Run { sample_every, ..run })?;
-            let traces = self.ask_all("trace", Nothing {}).map_err(|reason| self.failed(reason))?;
+            let traces = self
+                .0
+                .ask_all("trace", Nothing {}, ANSWER_TIME_MAX)
+                .map_err(|reason| self.0.failed(reason))?;
             paths.add(&traces);
             self.sample(0)?;
             ran
@@ -135,22 +115,18 @@ impl Cluster {
             latencies_us: [p50, p99, p999, ran.max_ns].map(|ns| ns as f64 / 1e3).into(),
             leader: ran.usage / ran.ops,
             followers: followers / ran.ops,
-            peak_bytes: self.members.iter().map(Process::peak_memory_bytes).collect(),
+            peak_bytes: self.0.peak_bytes(),
             fsyncs: Some([fsyncs(&used[..1]), fsyncs(&used[1..])]),
             traffic: Traffic {
-                relayed_bytes: self.relayed_bytes() - relayed,
+                relayed_bytes: self.0.relayed_bytes() - relayed,
                 value_bytes: ran.ops * run.value_bytes as u64,
             },
         })
     }
 
-    fn relayed_bytes(&self) -> u64 {
-        self.relays.as_ref().map_or(0, Relays::bytes)
-    }
-
     fn sample(&mut self, every: u64) -> Result<(), BenchError> {
-        let asked = self.ask_all::<Nothing>("sample", Sample { every });
-        asked.map(drop).map_err(|reason| self.failed(reason))
+        let asked = self.0.ask_all::<Nothing>("sample", Sample { every }, ANSWER_TIME_MAX);
+        asked.map(drop).map_err(|reason| self.0.failed(reason))
     }
 
     /// Returns the system calls of the leader and of all followers for one operation.
@@ -159,7 +135,7 @@ impl Cluster {
         run: Run,
         counter: &mut Counter,
     ) -> Result<Option<[f64; 2]>, BenchError> {
-        let ids: Vec<u32> = self.members.iter().map(Process::id).collect();
+        let ids: Vec<u32> = self.0.members.iter().map(Process::id).collect();
         let counting = counter.begin(&ids[..1]).zip(counter.begin(&ids[1..]));
         let (ran, _) = self.run(run)?;
         let calls = counting.and_then(|(leader, followers)| leader.end().zip(followers.end()));
@@ -171,10 +147,10 @@ impl Cluster {
     ///
     /// Returns what each member consumed, with the number of its fsyncs.
     fn run(&mut self, run: Run) -> Result<(Ran, Vec<(Consumed, u64)>), BenchError> {
-        let (ran, before, after) = self.try_run(run).map_err(|reason| self.failed(reason))?;
-        let states = self.states().map_err(|reason| self.failed(reason))?;
+        let (ran, before, after) = self.try_run(run).map_err(|reason| self.0.failed(reason))?;
+        let states = self.states().map_err(|reason| self.0.failed(reason))?;
         if let Some(fault) = fault(&states, before[0].applied, ran.ops) {
-            return Err(BenchError::wrong(&self.name, &self.load, fault));
+            return Err(self.0.failed(Fault::Wrong(fault)));
         }
         let used = before.iter().zip(&after).map(|(before, after)| {
             (after.consumed - before.consumed, after.fsyncs.saturating_sub(before.fsyncs))
@@ -185,7 +161,7 @@ impl Cluster {
     fn try_run(&mut self, run: Run) -> Result<(Ran, Vec<Usage>, Vec<Usage>), String> {
         let before = self.settle()?;
         let time_max = Duration::from_millis(run.duration_ms) + RUN_TIME_MAX;
-        let ran: Ran = self.ask(1, "run", run, time_max)?;
+        let ran: Ran = self.0.ask(0, "run", run, time_max)?;
         let counted: u64 = ran.histogram.iter().map(|(_, count)| count).sum();
         if ran.ops == 0 || ran.seconds <= 0.0 || counted != ran.ops {
             return Err(format!(
@@ -200,12 +176,12 @@ impl Cluster {
     ///
     /// Returns the usage of each member.
     fn settle(&mut self) -> Result<Vec<Usage>, String> {
-        let leader: Usage = self.ask(1, "usage", Nothing {}, ANSWER_TIME_MAX)?;
+        let leader: Usage = self.0.ask(0, "usage", Nothing {}, ANSWER_TIME_MAX)?;
         let mut all = vec![leader];
         let began = Instant::now();
-        while all.len() < self.members.len() {
+        while all.len() < self.0.members.len() {
             let id = all.len() as u64 + 1;
-            let usage: Usage = self.ask(id, "usage", Nothing {}, ANSWER_TIME_MAX)?;
+            let usage: Usage = self.0.ask(all.len(), "usage", Nothing {}, ANSWER_TIME_MAX)?;
             if usage.applied >= leader.applied {
                 all.push(usage);
             } else if began.elapsed() > SETTLE_TIME_MAX {
@@ -225,45 +201,13 @@ impl Cluster {
     fn states(&mut self) -> Result<Vec<Checked>, String> {
         let began = Instant::now();
         loop {
-            let states: Vec<Checked> = self.ask_all("check", Nothing {})?;
+            let states: Vec<Checked> = self.0.ask_all("check", Nothing {}, ANSWER_TIME_MAX)?;
             let is_same = states.iter().all(|state| state.applied == states[0].applied);
             if is_same || began.elapsed() > SETTLE_TIME_MAX {
                 return Ok(states);
             }
             thread::sleep(SETTLE_PAUSE);
         }
-    }
-
-    fn ask<T: DeserializeOwned>(
-        &mut self,
-        id: u64,
-        op: &str,
-        body: impl Serialize,
-        time_max: Duration,
-    ) -> Result<T, String> {
-        let (_, member) =
-            (1..).zip(&mut self.members).find(|(at, _)| *at == id).ok_or("no member")?;
-        member.ask(op, body, time_max).map_err(|reason| format!("member {id}: {reason}"))
-    }
-
-    /// Asks all members before it reads the first answer.
-    fn ask_all<T: DeserializeOwned>(
-        &mut self,
-        op: &str,
-        body: impl Serialize,
-    ) -> Result<Vec<T>, String> {
-        let named = |id: u64, reason: String| format!("member {id}: {reason}");
-        for (id, member) in (1..).zip(&mut self.members) {
-            member.send(op, &body).map_err(|reason| named(id, reason))?;
-        }
-        let answers = (1..).zip(&self.members).map(|(id, member)| {
-            member.receive(ANSWER_TIME_MAX).map_err(|reason| named(id, reason))
-        });
-        answers.collect()
-    }
-
-    fn failed(&self, reason: String) -> BenchError {
-        Fault::Failed(reason).of(&self.name, &self.load, &self.scratch)
     }
 }
 

@@ -1,21 +1,20 @@
 //! Starts the nodes of one contender, runs loads on them, and compares what they have applied.
 
-use std::io;
+use std::env;
 
 use raftwire_embedded::{
     ANSWER_TIME_MAX, Applied, Await, COMPACT_ENTRIES, Connect, Done, Kind, LEADER, Load, Network,
-    Setup, Start, Url, Writes,
+    Setup, Start, Writes,
 };
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::Options;
 use crate::bench::distance::Traffic;
-use crate::bench::error::BenchError;
+use crate::bench::error::{BenchError, Fault};
+use crate::bench::launch::Launched;
 use crate::bench::medium::folder_on_disk;
 use crate::bench::process::{Consumed, Contender, Nothing, Process};
-use crate::bench::relay::{self, Relays, address_in};
-use crate::bench::scratch::Scratch;
 use crate::bench::trial::Trial;
 
 /// The writes of one trial: first the leader's, then the sum of all followers'.
@@ -29,18 +28,15 @@ struct Latencies {
 /// The processes of one contender. The first one has the leader.
 pub(super) struct Cluster {
     pub(super) name: &'static str,
-    processes: Vec<Process>,
+    launched: Launched<Process>,
     /// The position of the process that runs the loads.
     writer: usize,
-    relays: Option<Relays>,
     /// How many values the leader has confirmed so far. The groups have no raft, and apply nothing.
     confirmed: Option<u64>,
     /// The leader's last applied entry.
     index: u64,
     /// From this index on, the logs have their usual size.
     full_index: u64,
-    /// The folder of the logs. It is removed after the processes have ended.
-    _scratch: Option<Scratch>,
 }
 
 impl Cluster {
@@ -50,39 +46,29 @@ impl Cluster {
         kind: Kind,
         options: &Options,
     ) -> Result<Self, BenchError> {
-        let relays = Relays::start(options.distance())
-            .map_err(|source| BenchError::io("the relays", source))?;
-        let scratch = || Scratch::inside(&folder_on_disk(options.disk.as_deref())?);
-        let scratch = (options.production || options.service).then(scratch).transpose()?;
-        let processes = Self::connect(contender, kind, relays.as_ref(), scratch.as_ref(), options);
-        let failed = |reason| BenchError::Process { name: name.to_owned(), reason };
+        let has_logs = options.production || options.service;
+        let folder =
+            if has_logs { folder_on_disk(options.disk.as_deref())? } else { env::temp_dir() };
+        let found = |it: &mut _| Self::found(it, contender, kind, has_logs, options);
+        let launched = Launched::start(name, "at its start", options.distance(), &folder, found)?;
         let confirmed = (!matches!(kind, Kind::Groups(_))).then_some(0);
-        let (processes, writer) = (processes.map_err(failed)?, options.at_follower.into());
+        let writer = options.at_follower.into();
         let full_index = match kind {
             // A node purges its log only at a snapshot, after each quarter of the kept entries.
             Kind::Openraft(_, it) | Kind::Openraft09(_, it) => it.kept_entries() * 5 / 4,
             Kind::RaftRs(_) => COMPACT_ENTRIES,
             Kind::Groups(_) => 0,
         };
-        Ok(Self {
-            name,
-            processes,
-            writer,
-            relays,
-            confirmed,
-            index: 0,
-            full_index,
-            _scratch: scratch,
-        })
+        Ok(Self { name, launched, writer, confirmed, index: 0, full_index })
     }
 
-    fn connect(
+    fn found(
+        launched: &mut Launched<Process>,
         contender: &Contender,
         kind: Kind,
-        relays: Option<&Relays>,
-        scratch: Option<&Scratch>,
+        has_logs: bool,
         options: &Options,
-    ) -> Result<Vec<Process>, String> {
+    ) -> Result<(), Fault> {
         let (nodes, count) = match kind {
             Kind::Groups(_) => (2, 2),
             Kind::Openraft(Network::None, _)
@@ -90,34 +76,26 @@ impl Cluster {
             | Kind::RaftRs(Network::None) => (3, 1),
             _ => (3, 3),
         };
-        let started = (0..count).map(|_| Process::start(contender, None));
-        let mut processes = started.collect::<Result<Vec<_>, _>>()?;
+        launched.spawn(contender, count as u64)?;
         let places = || (1..=nodes).zip((0..count).cycle());
         let mut urls = Vec::new();
         for (id, at) in places() {
-            let failed = |error: io::Error| format!("the relay of node {id}: {error}");
-            let port = relays.map(|_| relay::listen()).transpose().map_err(failed)?;
-            let advertised = port.as_ref().map(|(_, address)| format!("http://{address}"));
-            let folder = scratch.map(|it| it.path().join(id.to_string()));
+            let folder = has_logs.then(|| launched.folder().join(id.to_string()));
             let setup = Setup { folder, has_tls: options.production, has_workers: options.service };
-            let start = Start { id, kind, advertised: advertised.clone(), setup };
-            let Url { url } = processes[at].ask("start", start, ANSWER_TIME_MAX)?;
-            if let Some((relays, (listener, _))) = relays.zip(port) {
-                address_in(&url).and_then(|node| relays.serve(listener, node)).map_err(failed)?;
-            }
-            urls.push(advertised.unwrap_or(url));
+            let start = |advertised| Start { id, kind, advertised, setup };
+            urls.push(launched.start_node(at, start, ANSWER_TIME_MAX)?);
         }
         // The leader is last, because it waits for its election.
         for (id, at) in places().collect::<Vec<_>>().into_iter().rev() {
             let connect = Connect { id, urls: urls.clone() };
-            processes[at].ask::<Nothing>("connect", connect, ANSWER_TIME_MAX)?;
+            launched.ask::<Nothing>(at, "connect", connect, ANSWER_TIME_MAX)?;
         }
-        Ok(processes)
+        Ok(())
     }
 
     /// Returns whether the nodes have sockets, and count each write to them. raftwire does not count those of forwarded commands.
     pub(super) const fn counts_all_writes(&self) -> bool {
-        self.processes.len() > 1 && self.writer == 0
+        self.launched.members.len() > 1 && self.writer == 0
     }
 
     pub(super) const fn has_full_logs(&self) -> bool {
@@ -125,24 +103,34 @@ impl Cluster {
     }
 
     fn ask_all<T: DeserializeOwned>(&mut self, op: &str) -> Result<Vec<T>, String> {
-        self.processes.iter_mut().map(|it| it.ask(op, Nothing {}, ANSWER_TIME_MAX)).collect()
+        self.launched.ask_all(op, Nothing {}, ANSWER_TIME_MAX)
     }
 
-    fn relayed_bytes(&self) -> u64 {
-        self.relays.as_ref().map_or(0, Relays::bytes)
+    /// Runs a load, and checks that all nodes have applied it. `name` is that of the load, for errors.
+    pub(super) fn run(
+        &mut self,
+        load: Load,
+        name: &str,
+    ) -> Result<(Trial, TrialWrites), BenchError> {
+        name.clone_into(&mut self.launched.load);
+        let ran = self.try_run(load).map_err(|reason| self.launched.failed(reason))?;
+        match self.find_skip(ran.0.operations).map_err(|reason| self.launched.failed(reason))? {
+            Some(skip) => Err(self.launched.failed(Fault::Wrong(skip))),
+            None => Ok(ran),
+        }
     }
 
-    pub(super) fn run(&mut self, load: Load) -> Result<(Trial, TrialWrites), String> {
+    fn try_run(&mut self, load: Load) -> Result<(Trial, TrialWrites), String> {
         let earlier: Vec<Writes> = self.ask_all("writes")?;
         let before: Vec<Consumed> = self.ask_all("usage")?;
-        let relayed = self.relayed_bytes();
+        let relayed = self.launched.relayed_bytes();
         let within = ANSWER_TIME_MAX + load.time;
-        let Done { operations, seconds } = self.processes[self.writer].ask("run", load, within)?;
-        let relayed_bytes = self.relayed_bytes() - relayed;
+        let Done { operations, seconds } = self.launched.ask(self.writer, "run", load, within)?;
+        let relayed_bytes = self.launched.relayed_bytes() - relayed;
         let after: Vec<Consumed> = self.ask_all("usage")?;
         let later: Vec<Writes> = self.ask_all("writes")?;
         let Latencies { latencies_us } =
-            self.processes[self.writer].ask("latencies", Nothing {}, ANSWER_TIME_MAX)?;
+            self.launched.ask(self.writer, "latencies", Nothing {}, ANSWER_TIME_MAX)?;
         let mut writes = later.into_iter().zip(earlier).map(|(now, then)| now.since(then));
         let mut used =
             after.into_iter().zip(before).map(|(after, before)| (after - before) / operations);
@@ -152,7 +140,7 @@ impl Cluster {
             latencies_us,
             leader: used.next().unwrap_or_default(),
             followers: used.fold(Consumed::default(), |sum, used| sum + used),
-            peak_bytes: self.processes.iter().map(Process::peak_memory_bytes).collect(),
+            peak_bytes: self.launched.peak_bytes(),
             fsyncs: None,
             traffic: Traffic { relayed_bytes, value_bytes: operations * u64::from(load.bytes) },
         };
@@ -162,17 +150,17 @@ impl Cluster {
     /// Checks that all nodes have applied the `operations` of the last trial.
     ///
     /// Returns a description of the first node that fails the check.
-    pub(super) fn find_skip(&mut self, operations: u64) -> Result<Option<String>, String> {
+    fn find_skip(&mut self, operations: u64) -> Result<Option<String>, String> {
         let Some(confirmed) = &mut self.confirmed else { return Ok(None) };
         *confirmed += operations;
         // A follower may apply its writes before the leader does, so the leader must wait for the writer's index.
         let request = Await { id: LEADER + self.writer as u64, index: 0 };
         let writer: Applied =
-            self.processes[self.writer].ask("applied", request, ANSWER_TIME_MAX)?;
+            self.launched.ask(self.writer, "applied", request, ANSWER_TIME_MAX)?;
         let mut leader: Option<Applied> = None;
-        for (id, at) in (LEADER..=3).zip((0..self.processes.len()).cycle()) {
+        for (id, at) in (LEADER..=3).zip((0..self.launched.members.len()).cycle()) {
             let request = Await { id, index: leader.unwrap_or(writer).index };
-            let applied: Applied = self.processes[at].ask("applied", request, ANSWER_TIME_MAX)?;
+            let applied: Applied = self.launched.ask(at, "applied", request, ANSWER_TIME_MAX)?;
             if applied.count != *confirmed {
                 let count = applied.count;
                 return Ok(Some(format!("node {id} has applied {count} of {confirmed} values")));

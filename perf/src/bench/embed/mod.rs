@@ -137,15 +137,8 @@ fn add_rows(
     report: &mut Report,
 ) -> Result<(), BenchError> {
     let count = clusters.len();
-    let run = |cluster: &mut Cluster, load| {
-        let (contender, input) = (cluster.name, format!("{operation}, {input}"));
-        let failed = |reason| BenchError::Process { name: format!("{contender}, {input}"), reason };
-        let (trial, writes) = cluster.run(load).map_err(failed)?;
-        match cluster.find_skip(trial.operations).map_err(failed)? {
-            Some(skip) => Err(BenchError::wrong(contender, &input, skip)),
-            None => Ok((trial, writes)),
-        }
-    };
+    let name = format!("{operation}, {input}");
+    let run = |cluster: &mut Cluster, load| cluster.run(load, &name);
     // A growing log or buffer causes page faults, which would be the slowest operations of the first trials.
     for cluster in &mut *clusters {
         let (half, end) =

@@ -9,7 +9,6 @@ use raftwire::raftpb::Dialect;
 use raftwire::transport::PeerUrl;
 use raftwire_testkit::proxy::Proxy;
 use std::sync::atomic::Ordering;
-use tokio::runtime::{Builder, Runtime};
 
 /// etcd queues 64 requests and drops more. This many messages of each stream fit.
 const BURST: u64 = 30;
@@ -18,17 +17,13 @@ const BURST: u64 = 30;
 struct Proxies {
     before_us: Proxy,
     before_etcd: Proxy,
-    _runtime: Runtime,
 }
 
 impl Proxies {
     fn start(ours: &Member, etcd: &Rafthttp) -> Self {
-        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let etcd = etcd.url.authority().parse().unwrap();
         let before_us = Proxy::start(ours.listener.local_addr().unwrap(), 1);
-        let before_us = runtime.block_on(before_us);
-        let before_etcd = runtime.block_on(Proxy::start(etcd, 2));
-        Self { before_us, before_etcd, _runtime: runtime }
+        Self { before_us, before_etcd: Proxy::start(etcd, 2) }
     }
 
     fn both(&self) -> [&Proxy; 2] {

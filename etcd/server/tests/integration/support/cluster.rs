@@ -3,7 +3,6 @@
 use super::links::Links;
 use super::{Site, until};
 use std::ops::{Index, IndexMut};
-use std::sync::{Mutex, MutexGuard};
 
 /// What a cluster needs of each kind of member.
 pub(crate) trait Member {
@@ -27,7 +26,7 @@ pub(crate) struct View {
 /// Members with the numbers 1, 2, and so on. `cluster[1]` is the first one.
 pub(crate) struct Cluster<M = Site> {
     pub(crate) members: Vec<M>,
-    links: Option<Mutex<Links>>,
+    links: Option<Links>,
 }
 
 impl<M: Member> Cluster<M> {
@@ -35,13 +34,13 @@ impl<M: Member> Cluster<M> {
         Self { members: members.into_iter().collect(), links: None }
     }
 
-    /// Puts a proxy in front of each member, so that the test can cut the links.
+    /// Puts a relay in front of each member, so that the test can cut the links.
     pub(super) fn behind_links(self) -> Self {
-        Self { links: Some(Mutex::new(Links::new())), ..self }
+        Self { links: Some(Links::new()), ..self }
     }
 
-    pub(crate) fn links(&self) -> MutexGuard<'_, Links> {
-        self.links.as_ref().expect("the cluster has links").lock().unwrap()
+    pub(crate) fn links(&self) -> &Links {
+        self.links.as_ref().expect("the cluster has links")
     }
 
     /// Returns the URL at which peers reach a member.

@@ -1,0 +1,143 @@
+//! Launches the cluster of one contender: a folder, the members, and the relays that put a [`Distance`] between them.
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use raftwire_relay::{Line, Relays};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::distance::Distance;
+use super::error::{BenchError, Fault};
+use super::process::{Contender, Process, Url};
+use super::scratch::Scratch;
+use crate::member::log;
+
+/// A running cluster. `M` is a program with etcd's flags, or a [`Process`] that takes requests on its input.
+#[derive(Debug)]
+pub(super) struct Launched<M> {
+    pub(super) members: Vec<M>,
+    /// The name of the load, for errors.
+    pub(super) load: String,
+    contender: String,
+    /// Loopback needs no relays.
+    relays: Option<Relays>,
+    // Dropped after the processes have ended.
+    scratch: Scratch,
+}
+
+impl<M> Launched<M> {
+    /// Prepares a new folder inside `folder`, and the relays. Then `found` starts the members.
+    pub(super) fn start(
+        contender: &str,
+        load: &str,
+        distance: Distance,
+        folder: &Path,
+        found: impl FnOnce(&mut Self) -> Result<(), Fault>,
+    ) -> Result<Self, BenchError> {
+        let relays = (!distance.is_loopback()).then(|| start_relays(distance)).transpose();
+        let mut launched = Self {
+            members: Vec::new(),
+            load: load.to_owned(),
+            contender: contender.to_owned(),
+            relays: relays.map_err(|source| BenchError::io("the relays", source))?,
+            scratch: Scratch::inside(folder)?,
+        };
+        found(&mut launched).map_err(|fault| launched.failed(fault))?;
+        Ok(launched)
+    }
+
+    pub(super) fn folder(&self) -> &Path {
+        self.scratch.path()
+    }
+
+    /// Returns the address at which the others reach a member that listens at `own`.
+    pub(super) fn in_front_of(&self, own: SocketAddr) -> io::Result<SocketAddr> {
+        self.relays.as_ref().map_or(Ok(own), |relays| relays.in_front_of(own))
+    }
+
+    pub(super) fn bypass_relays(&self, is_bypassed: bool) {
+        self.relays.iter().for_each(|relays| relays.bypass(is_bypassed));
+    }
+
+    pub(super) fn relayed_bytes(&self) -> u64 {
+        self.relays.as_ref().map_or(0, Relays::bytes)
+    }
+
+    /// Names the contender and its load, and adds the end of the members' logs.
+    pub(super) fn failed(&self, fault: impl Into<Fault>) -> BenchError {
+        fault.into().of(&self.contender, &self.load, &self.scratch)
+    }
+}
+
+impl Launched<Process> {
+    /// Starts `count` processes. The first one has the position 0, and is member 1 in errors.
+    pub(super) fn spawn(&mut self, contender: &Contender, count: u64) -> Result<(), String> {
+        for id in 1..=count {
+            self.members.push(Process::start(contender, Some(&log::path(self.folder(), id)))?);
+        }
+        Ok(())
+    }
+
+    /// Sends `start` to a process, and returns the URL at which the others reach its new node.
+    ///
+    /// `request` gets the URL of the node's relay, if there is one.
+    pub(super) fn start_node<T: Serialize>(
+        &mut self,
+        at: usize,
+        request: impl FnOnce(Option<String>) -> T,
+        time_max: Duration,
+    ) -> Result<String, Fault> {
+        let port = self.relays.as_ref().map(|_| raftwire_relay::listen()).transpose()?;
+        let advertised = port.as_ref().map(|(_, address)| format!("http://{address}"));
+        let Url { url } = self.ask(at, "start", request(advertised.clone()), time_max)?;
+        if let Some((relays, (listener, _))) = self.relays.as_ref().zip(port) {
+            let own = url.strip_prefix("http://").and_then(|address| address.parse().ok());
+            relays.serve(listener, own.ok_or_else(|| format!("cannot relay to the URL {url}"))?)?;
+        }
+        Ok(advertised.unwrap_or(url))
+    }
+
+    pub(super) fn ask<T: DeserializeOwned>(
+        &mut self,
+        at: usize,
+        op: &str,
+        body: impl Serialize,
+        time_max: Duration,
+    ) -> Result<T, String> {
+        self.members[at].ask(op, body, time_max).map_err(|reason| named(at, &reason))
+    }
+
+    /// Asks all processes before it reads the first answer.
+    pub(super) fn ask_all<T: DeserializeOwned>(
+        &mut self,
+        op: &str,
+        body: impl Serialize,
+        time_max: Duration,
+    ) -> Result<Vec<T>, String> {
+        for (at, member) in self.members.iter_mut().enumerate() {
+            member.send(op, &body).map_err(|reason| named(at, &reason))?;
+        }
+        let members = self.members.iter().enumerate();
+        members.map(|(at, it)| it.receive(time_max).map_err(|reason| named(at, &reason))).collect()
+    }
+
+    pub(super) fn peak_bytes(&self) -> Vec<u64> {
+        self.members.iter().map(Process::peak_memory_bytes).collect()
+    }
+}
+
+fn named(at: usize, reason: &str) -> String {
+    format!("member {}: {reason}", at + 1)
+}
+
+fn start_relays(distance: Distance) -> io::Result<Relays> {
+    // Several clusters of seven members need more than the usual 1024 sockets.
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+    let (round_trip, bits_per_s) = (distance.round_trip(), distance.bits_per_s);
+    Relays::start(Line { round_trip, bits_per_s, ..Line::default() })
+}
