@@ -114,8 +114,19 @@ impl<R: RaftCrate> Network<R> {
     ///
     /// # Errors
     ///
-    /// The address is invalid, or [`Transport::set_peer`] fails.
+    /// The address is invalid, or [`Transport::set_peer`] fails. With the feature `tracing` or `log`, the error is also
+    /// logged as a warning. So code that applies an entry, and must not fail, can ignore it.
     pub fn set_peer(&self, host: u64, address: impl fmt::Display) -> io::Result<()> {
+        let result = self.try_set_peer(host, &address);
+        #[cfg(feature = "tracing")]
+        if let Err(error) = &result {
+            // `Debug` escapes a line break in the address.
+            tracing::warn!(peer = host, error = ?error.to_string(), "cannot add a peer");
+        }
+        result
+    }
+
+    fn try_set_peer(&self, host: u64, address: &dyn fmt::Display) -> io::Result<()> {
         let config = self.transport.config();
         if config.id.0 == host {
             return Ok(());

@@ -465,6 +465,7 @@ impl<M: TransportMessage> Transport<M> {
 
     /// Returns how much waits for all peers together. A writer can pause while this is above a limit.
     ///
+    /// A message counts until the socket has taken it, and a socket takes several MiB.
     /// Peers that are known to be unreachable do not count, so a dead one cannot hold up the writers.
     #[must_use]
     pub fn waiting(&self) -> QueueLevel {

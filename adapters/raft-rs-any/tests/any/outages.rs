@@ -29,12 +29,6 @@ fn without_port(change: impl FnOnce(&mut TransportConfig)) -> Network<Build> {
 const fn is_unwind_safe<T: std::panic::UnwindSafe + std::panic::RefUnwindSafe>() {}
 const _: () = is_unwind_safe::<Metrics>();
 
-fn metrics<M: raftwire::transport::TransportMessage>(transport: &Transport<M>) -> String {
-    let registry = prometheus::Registry::new();
-    registry.register(Box::new(transport.metrics())).unwrap();
-    prometheus::TextEncoder::new().encode_to_string(&registry.gather()).unwrap()
-}
-
 /// The lines of all tests. This program has no subscriber of `tracing`.
 struct Lines(Mutex<Vec<String>>);
 
@@ -70,7 +64,11 @@ async fn a_wrong_cluster_shows_in_the_status_the_log_the_metrics_and_a_call() {
     let is_it = |line: &String| parts.iter().all(|part| line.contains(part));
     until(|| LINES.0.lock().unwrap().iter().any(is_it).then_some(())).await;
 
-    let text = metrics(host.network.transport());
+    let error = host.network.set_peer(5, "a\nb").unwrap_err().to_string();
+    let line = format!("cannot add a peer peer=5 error={error:?}");
+    assert!(LINES.0.lock().unwrap().iter().any(|it| it.contains(&line)), "{line}");
+
+    let text = host.network.transport().metrics().to_text();
     for line in [
         r#"raftwire_peer_reachable{Remote="1a",Node="26"} 0"#,
         r#"raftwire_peer_misconfigured{Remote="1a",Node="26"} 1"#,
@@ -82,6 +80,22 @@ async fn a_wrong_cluster_shows_in_the_status_the_log_the_metrics_and_a_call() {
     let call = host.network.transport().call(MemberId(26), "ask", "".into(), Duration::MAX);
     let error = call.await.unwrap_err().to_string();
     assert_eq!(error, format!("call \"ask\" to member 26 failed: {reason}"));
+}
+
+#[tokio::test]
+async fn a_wrong_address_shows_in_the_metrics_although_the_peer_dials() {
+    let [one, two, three] = [1, 2, 3].map(|id| Host::<Build>::start(id, |_| ()));
+    one.network.set_peer(2, &three.url).unwrap();
+    two.network.set_peer(1, &one.url).unwrap();
+    let shows = async |is_misconfigured: u8| {
+        let lines = [("reachable", 1), ("misconfigured", is_misconfigured)]
+            .map(|(name, value)| format!(r#"raftwire_peer_{name}{{Remote="2",Node="2"}} {value}"#));
+        let text = || Some(one.network.transport().metrics().to_text());
+        until(|| text().filter(|text| lines.iter().all(|line| text.contains(line)))).await;
+    };
+    shows(1).await;
+    one.network.set_peer(2, &two.url).unwrap();
+    shows(0).await;
 }
 
 #[tokio::test]

@@ -317,9 +317,14 @@ pub(super) const NODE_FAMILIES: &[Family] = &[
     family(
         GAUGE,
         "raftwire_peer_misconfigured",
-        "Whether a setting keeps the peer unreachable, such as a secret or an address.",
+        "Whether a setting makes the dials to the peer fail, such as a secret or an address.",
         &["Remote"],
-        |source, rows| source.each_flag(rows, |status| Some(status.fault == Some(Fault::Settings))),
+        |source, rows| {
+            source.each(|id, _, peer| {
+                let is_unreachable = peer.status().fault == Some(Fault::Settings);
+                rows.add(&[id], u64::from(is_unreachable || peer.contact().hides_wrong_setting()));
+            });
+        },
     ),
     family(
         GAUGE,

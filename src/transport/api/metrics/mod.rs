@@ -51,7 +51,7 @@ use std::time::Duration;
 /// # Ok(())
 /// # }
 /// ```
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Metrics {
     local: MemberId,
     peers: Arc<Peers>,

@@ -563,6 +563,14 @@ impl Contact {
         self.reach.failure.as_ref()
     }
 
+    /// Whether a setting makes this member's dials fail, while the streams that the peer has dialed hide that.
+    #[cfg(feature = "prometheus")]
+    pub(crate) fn hides_wrong_setting(&self) -> bool {
+        let only_peer_dials = self.count(Role::Dialed) == 0 && self.count(Role::Pushed) > 0;
+        let is_setting = matches!(self.failure(), Some((Some(Fault::Settings), _)));
+        only_peer_dials && is_setting && self.url().is_some()
+    }
+
     fn count(&self, role: Role) -> usize {
         self.open[role as usize].iter().sum()
     }
