@@ -160,7 +160,7 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
         Ok(sent.is_some())
     }
 
-    /// Returns what openraft may learn from an answer.
+    /// Converts an answer to a result. Withholds it until all parts of the first request are answered.
     fn result(&mut self, (outcome, _): Answered<Ten<C>>) -> Option<AppendResult<C>> {
         let Outcome::Accepted(accepted) = outcome else {
             return Some(release::append_result(outcome));

@@ -114,7 +114,7 @@ impl<R: RaftCrate> Network<R> {
     ///
     /// # Errors
     ///
-    /// The address is invalid, or [`Transport::set_peer`] fails. With the feature `tracing` or `log`, the error is also
+    /// The address is invalid, or [`Transport::set_peer`] fails. With this crate's feature `tracing` or `log`, the error is also
     /// logged as a warning. So code that applies an entry, and must not fail, can ignore it.
     pub fn set_peer(&self, host: u64, address: impl fmt::Display) -> io::Result<()> {
         let result = self.try_set_peer(host, &address);

@@ -20,6 +20,7 @@ use line::Carrier;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use std::{fmt, io, thread};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
@@ -27,12 +28,15 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::{oneshot, watch};
 use tokio::task::AbortHandle;
 
+/// The pause after a failure to accept, such as a lack of free files.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(10);
+
 /// The maximum size of a request's head, as in the transport.
 const HEAD_BYTES_MAX: usize = 16 << 10;
 /// The first byte of a TLS connection.
 const TLS_HANDSHAKE: u8 = 22;
 
-/// What a rule knows of a connection.
+/// The data that a rule gets about a connection.
 #[derive(Clone, Debug)]
 pub struct Connection {
     /// The address of the relay that has accepted it.
@@ -41,7 +45,7 @@ pub struct Connection {
     pub head: Vec<u8>,
 }
 
-/// What a rule does with a connection.
+/// A rule's decision for a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Passage {
     Open,
@@ -102,8 +106,13 @@ impl Relays {
         // The first connection must find its relay in the list.
         let mut state = self.shared.state();
         let accepting = self.runtime.spawn(async move {
-            while let Ok((dialer, _)) = listener.accept().await {
-                tokio::spawn(shared.clone().relay(dialer, relay, member));
+            loop {
+                match listener.accept().await {
+                    Ok((dialer, _)) => {
+                        _ = tokio::spawn(shared.clone().relay(dialer, relay, member))
+                    }
+                    Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
+                }
             }
         });
         state.relays.insert(relay, accepting.abort_handle());
@@ -117,7 +126,7 @@ impl Relays {
         state.connections.retain(|(connection, _)| connection.relay != relay);
     }
 
-    /// Applies `rule` to the open connections, and from now on to new ones.
+    /// Applies `rule` to the open connections, and from now on to new ones. A connection is new until its head has arrived.
     pub fn set_rule(&self, rule: impl Fn(&Connection) -> Passage + Send + 'static) {
         let mut state = self.shared.state();
         state.connections.retain(|(connection, is_held)| {

@@ -85,7 +85,7 @@ impl Carrier {
         self.bytes.load(Relaxed)
     }
 
-    /// Returns the line as a bypass leaves it.
+    /// Returns the line, without its limits while it is bypassed.
     fn current(&self) -> Line {
         let round_trip = self.line.round_trip.min(BYPASS_ROUND_TRIP);
         let short = Line { round_trip, bits_per_s: None, ..self.line };
@@ -179,11 +179,15 @@ async fn read_chopped(
     let magnitude = rng.u32(..=buffer.len().ilog2());
     let piece = &mut buffer[..rng.usize(1..=1 << magnitude)];
     let mut count = from.read(piece).await?;
-    if count < piece.len()
-        && rng.bool()
-        && let Ok(more) = timeout(JOIN_TIME, from.read(&mut piece[count..])).await
-    {
-        count += more.unwrap_or(0);
+    if count > 0 && rng.bool() {
+        let fill = async {
+            while count < piece.len()
+                && let Ok(more @ 1..) = from.read(&mut piece[count..]).await
+            {
+                count += more;
+            }
+        };
+        let _ = timeout(JOIN_TIME, fill).await;
     }
     Ok(count)
 }

@@ -4,7 +4,7 @@ use raftwire_relay::{Line, Passage, Relays};
 use std::cell::Cell;
 use std::net::SocketAddr;
 
-/// Dropping it closes its connections.
+/// A proxy in front of one server. Dropping it closes its connections.
 #[derive(Debug)]
 pub struct Proxy {
     pub address: SocketAddr,
@@ -22,7 +22,7 @@ impl Proxy {
         Self { address, relays, passages: [Passage::Open; 2].into() }
     }
 
-    /// Closes each connection that asks for a stream, so that members send their messages as requests.
+    /// Closes each connection that asks for a stream, so that members send their messages as requests. Ends a silence.
     pub fn refuse_streams(&self, refuses: bool) {
         self.set([if refuses { Passage::Cut } else { Passage::Open }, Passage::Open]);
     }
@@ -32,7 +32,7 @@ impl Proxy {
         self.set([Passage::Held; 2]);
     }
 
-    /// Closes all open connections, and ends a silence. Bytes that are on their way are lost.
+    /// Closes all connections that have sent a request, and ends a silence. Bytes that are on their way are lost.
     pub fn cut(&self) {
         let passages = self.passages.get();
         self.set([Passage::Cut; 2]);

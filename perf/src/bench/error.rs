@@ -51,12 +51,12 @@ pub(crate) enum Fault {
 
 impl Fault {
     /// Names the contender and its load, and adds the end of the members' logs.
-    pub(crate) fn of(self, contender: &str, load: &str, scratch: &Scratch) -> BenchError {
+    pub(crate) fn of(self, contender: &str, load: &str, scratch: Option<&Scratch>) -> BenchError {
         match self {
             Self::Wrong(what) => BenchError::wrong(contender, load, what),
             Self::Failed(reason) => BenchError::Process {
                 name: format!("{contender}, {load}"),
-                reason: scratch.explain(reason),
+                reason: scratch.into_iter().fold(reason, |reason, it| it.explain(reason)),
             },
         }
     }

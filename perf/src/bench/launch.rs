@@ -12,9 +12,8 @@ use serde::de::DeserializeOwned;
 
 use super::distance::Distance;
 use super::error::{BenchError, Fault};
-use super::process::{Contender, Process, Url};
+use super::process::{Process, Url};
 use super::scratch::Scratch;
-use crate::member::log;
 
 /// A running cluster. `M` is a program with etcd's flags, or a [`Process`] that takes requests on its input.
 #[derive(Debug)]
@@ -26,16 +25,16 @@ pub(super) struct Launched<M> {
     /// Loopback needs no relays.
     relays: Option<Relays>,
     // Dropped after the processes have ended.
-    scratch: Scratch,
+    scratch: Option<Scratch>,
 }
 
 impl<M> Launched<M> {
-    /// Prepares a new folder inside `folder`, and the relays. Then `found` starts the members.
+    /// Prepares the relays, and a new folder inside `folder` if there is one. Then `found` starts the members.
     pub(super) fn start(
         contender: &str,
         load: &str,
         distance: Distance,
-        folder: &Path,
+        folder: Option<&Path>,
         found: impl FnOnce(&mut Self) -> Result<(), Fault>,
     ) -> Result<Self, BenchError> {
         let relays = (!distance.is_loopback()).then(|| start_relays(distance)).transpose();
@@ -44,14 +43,15 @@ impl<M> Launched<M> {
             load: load.to_owned(),
             contender: contender.to_owned(),
             relays: relays.map_err(|source| BenchError::io("the relays", source))?,
-            scratch: Scratch::inside(folder)?,
+            scratch: folder.map(Scratch::inside).transpose()?,
         };
         found(&mut launched).map_err(|fault| launched.failed(fault))?;
         Ok(launched)
     }
 
+    /// Returns the cluster's folder. The path is empty for a cluster that keeps its data in memory.
     pub(super) fn folder(&self) -> &Path {
-        self.scratch.path()
+        self.scratch.as_ref().map_or_else(|| Path::new(""), Scratch::path)
     }
 
     /// Returns the address at which the others reach a member that listens at `own`.
@@ -69,19 +69,12 @@ impl<M> Launched<M> {
 
     /// Names the contender and its load, and adds the end of the members' logs.
     pub(super) fn failed(&self, fault: impl Into<Fault>) -> BenchError {
-        fault.into().of(&self.contender, &self.load, &self.scratch)
+        fault.into().of(&self.contender, &self.load, self.scratch.as_ref())
     }
 }
 
+/// The first process has the position 0, and is member 1 in errors.
 impl Launched<Process> {
-    /// Starts `count` processes. The first one has the position 0, and is member 1 in errors.
-    pub(super) fn spawn(&mut self, contender: &Contender, count: u64) -> Result<(), String> {
-        for id in 1..=count {
-            self.members.push(Process::start(contender, Some(&log::path(self.folder(), id)))?);
-        }
-        Ok(())
-    }
-
     /// Sends `start` to a process, and returns the URL at which the others reach its new node.
     ///
     /// `request` gets the URL of the node's relay, if there is one.

@@ -463,7 +463,7 @@ impl<M: TransportMessage> Transport<M> {
         self.peers.find(peer).map(|peer| peer.status()).unwrap_or_default()
     }
 
-    /// Returns how much waits for all peers together. A writer can pause while this is above a limit.
+    /// Returns the queued messages and bytes of all peers. A writer can pause while they are above a limit.
     ///
     /// A message counts until the socket has taken it, and a socket takes several MiB.
     /// Peers that are known to be unreachable do not count, so a dead one cannot hold up the writers.

@@ -37,8 +37,8 @@ pub(crate) struct EventLog {
     others: LogLimit,
 }
 
-/// The sender of a refused request, and the reason.
-type Refusal = (Option<IpAddr>, String);
+/// The address and the id of the sender of a refused request, and the reason.
+type Refusal = (Option<IpAddr>, Option<MemberId>, String);
 
 impl EventLog {
     pub(crate) fn new(names: MemberNames) -> Self {
@@ -57,7 +57,7 @@ impl EventLog {
         let is_usual = loudness == Loudness::Usual;
         let _span = self.span.enter();
         let is_allowed = match event {
-            _ if self.repeats_refusal(event) => false,
+            _ if self.repeats_refusal(event, facts) => false,
             Event::Refused { status: Some(409), .. } => self.stolen_ids.allow(),
             Event::Refused { .. } | Event::NotAccepted { .. } => self.refusals.allow(),
             Event::Cleartext { .. } => self.refusals.allow(),
@@ -83,13 +83,14 @@ impl EventLog {
 
     /// Whether the same refusal has happened within the last `PERIOD`.
     ///
-    /// A replaced process, or one with a wrong secret, cluster id or dialect, may keep dialing for hours.
-    fn repeats_refusal(&self, event: &Event<'_>) -> bool {
+    /// A replaced process, or one with a wrong secret or another wrong setting, may keep dialing for hours.
+    fn repeats_refusal(&self, event: &Event<'_>, facts: Facts<'_>) -> bool {
         let refusal = match *event {
             Event::Refused { from, status: Some(401 | 409 | 412), reason } => {
-                (from.map(|from| from.ip()), reason.to_owned())
+                let difference = facts.difference.unwrap_or_default();
+                (from.map(|from| from.ip()), facts.sender, format!("{reason}{difference}"))
             }
-            Event::NotAccepted { error } => (None, error.to_string()),
+            Event::NotAccepted { error } => (None, None, error.to_string()),
             _ => return false,
         };
         let (mut recent, now) =
@@ -275,7 +276,9 @@ mod tests {
         let log = EventLog::new(MemberNames::default());
         for (status, reason) in [(401, "secret"), (409, "id"), (412, "dialect")] {
             let event = Event::Refused { from: None, status: Some(status), reason };
-            assert_eq!([(); 2].map(|()| log.repeats_refusal(&event)), [false, true], "{status}");
+            let from = |id| Facts { sender: Some(MemberId(id)), ..Facts::default() };
+            let repeats = [1, 2, 1].map(|id| log.repeats_refusal(&event, from(id)));
+            assert_eq!(repeats, [false, false, true], "{status}");
         }
     }
 

@@ -4,7 +4,7 @@ use crate::cluster::Host;
 use crate::old_network::{http_server, old_server};
 use crate::{Build, message};
 use raft::eraftpb::MessageType::MsgHeartbeat;
-use raftwire::transport::{Fault, Metrics, PeerStatus, Secret, Transport, TransportConfig};
+use raftwire::transport::{Fault, Metrics, PeerStatus, Secret, TransportConfig};
 use raftwire_raft_rs_any::{ClusterId, MemberId, Network, config};
 use raftwire_testkit::port::ReservedPort;
 use raftwire_testkit::until;

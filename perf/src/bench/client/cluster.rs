@@ -99,7 +99,7 @@ impl Cluster {
         };
         let load_name = format!("{} {}", load.operation.name(), load.name());
         Ok(Self {
-            launched: Launched::start(name, &load_name, load.distance, folder, found)?,
+            launched: Launched::start(name, &load_name, load.distance, Some(folder), found)?,
             load: *load,
             warm_up_min: FIRST_WARM_UP_MIN * u32::from(!load.distance.is_loopback()),
             certificate,

@@ -12,6 +12,7 @@ use crate::bench::launch::Launched;
 use crate::bench::process::{CLUSTER, Consumed, Contender, Nothing, Process};
 use crate::bench::syscalls::Counter;
 use crate::bench::trial::Trial;
+use crate::member::log;
 
 #[derive(Debug)]
 pub(crate) struct Cluster(Launched<Process>);
@@ -47,9 +48,10 @@ impl Cluster {
         load: &str,
     ) -> Result<Self, BenchError> {
         let found = |launched: &mut Launched<Process>| {
-            launched.spawn(contender, members.into())?;
             let mut founders = Vec::new();
             for (at, id) in (1..=members.into()).enumerate() {
+                let log = log::path(launched.folder(), id);
+                launched.members.push(Process::start(contender, Some(&log))?);
                 let dir = launched.folder().join(format!("member-{id}"));
                 let start = Start {
                     id,
@@ -67,7 +69,7 @@ impl Cluster {
             Ok(())
         };
         let name = &contender.about.contender;
-        let mut cluster = Self(Launched::start(name, load, distance, folder, found)?);
+        let mut cluster = Self(Launched::start(name, load, distance, Some(folder), found)?);
         cluster.settle().map_err(|reason| cluster.0.failed(reason))?;
         Ok(cluster)
     }

@@ -148,7 +148,7 @@ fn measure_member(
         }
         Ok(rows)
     });
-    measured.map_err(|fault: Fault| fault.of(name, &data.name, &member.scratch))
+    measured.map_err(|fault: Fault| fault.of(name, &data.name, Some(&member.scratch)))
 }
 
 /// Returns the steps of each process.

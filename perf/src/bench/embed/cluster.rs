@@ -1,7 +1,5 @@
 //! Starts the nodes of one contender, runs loads on them, and compares what they have applied.
 
-use std::env;
-
 use raftwire_embedded::{
     ANSWER_TIME_MAX, Applied, Await, COMPACT_ENTRIES, Connect, Done, Kind, LEADER, Load, Network,
     Setup, Start, Writes,
@@ -47,10 +45,10 @@ impl Cluster {
         options: &Options,
     ) -> Result<Self, BenchError> {
         let has_logs = options.production || options.service;
-        let folder =
-            if has_logs { folder_on_disk(options.disk.as_deref())? } else { env::temp_dir() };
+        let folder = has_logs.then(|| folder_on_disk(options.disk.as_deref())).transpose()?;
         let found = |it: &mut _| Self::found(it, contender, kind, has_logs, options);
-        let launched = Launched::start(name, "at its start", options.distance(), &folder, found)?;
+        let launched =
+            Launched::start(name, "at its start", options.distance(), folder.as_deref(), found)?;
         let confirmed = (!matches!(kind, Kind::Groups(_))).then_some(0);
         let writer = options.at_follower.into();
         let full_index = match kind {
@@ -76,7 +74,8 @@ impl Cluster {
             | Kind::RaftRs(Network::None) => (3, 1),
             _ => (3, 3),
         };
-        launched.spawn(contender, count as u64)?;
+        let started = (0..count).map(|_| Process::start(contender, None));
+        launched.members = started.collect::<Result<_, _>>()?;
         let places = || (1..=nodes).zip((0..count).cycle());
         let mut urls = Vec::new();
         for (id, at) in places() {

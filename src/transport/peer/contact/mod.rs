@@ -563,7 +563,7 @@ impl Contact {
         self.reach.failure.as_ref()
     }
 
-    /// Whether a setting makes this member's dials fail, while the streams that the peer has dialed hide that.
+    /// Whether a wrong setting makes the dials fail, although the peer's own streams keep it reachable.
     #[cfg(feature = "prometheus")]
     pub(crate) fn hides_wrong_setting(&self) -> bool {
         let only_peer_dials = self.count(Role::Dialed) == 0 && self.count(Role::Pushed) > 0;
