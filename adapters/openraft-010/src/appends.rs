@@ -5,19 +5,19 @@
 //! A request without entries is a *notice* of a new commit index. It may wait for the next append; see [`Pace`].
 
 use crate::RaftTypes;
-use crate::release::{self, AppendResult};
+use crate::release;
 use crate::wire::{self, Ten, rpc_error};
 use futures_util::{Stream, StreamExt, stream};
 use openraft::base::BoxStream;
 use openraft::entry::RaftEntry;
 use openraft::errors::RPCError;
 use openraft::network::RPCOption;
-use openraft::raft::AppendEntriesRequest;
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use openraft::type_config::alias::LogIdOf;
 use openraft::{RPCTypes, RaftTypeConfig};
 use raftwire::raftpb::MessageType;
 use raftwire::transport::Alarm;
-use raftwire_openraft_core::internal::{Answered, Fault, Flight, Outcome, Pace, Straggler, Target};
+use raftwire_openraft_core::internal::{Fault, Flight, Outcome, Pace, Straggler, Target};
 use std::task::{Context, Poll, ready};
 use tokio::time::Instant;
 
@@ -103,8 +103,8 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
             if self.flight.is_empty() {
                 return if self.input.is_some() { Poll::Pending } else { Poll::Ready(None) };
             }
-            let answered = ready!(self.flight.poll_answer(self.target, cx))?;
-            if let Some(result) = self.result(answered) {
+            let (outcome, _) = ready!(self.flight.poll_answer(self.target, cx))?;
+            if let Some(result) = self.result(outcome) {
                 return Poll::Ready(Some(Ok(result)));
             }
         }
@@ -161,7 +161,7 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
     }
 
     /// Converts an answer to a result. Withholds it until all parts of the first request are answered.
-    fn result(&mut self, (outcome, _): Answered<Ten<C>>) -> Option<AppendResult<C>> {
+    fn result(&mut self, outcome: Outcome<Ten<C>>) -> Option<AppendResult<C>> {
         let Outcome::Accepted(accepted) = outcome else {
             return Some(release::append_result(outcome));
         };

@@ -2,7 +2,7 @@
 
 use crate::RaftTypes;
 use crate::appends::Appends;
-use crate::release::{self, AppendResult};
+use crate::release;
 use crate::snapshots::{Data, Snapshots};
 use crate::wire::{self, Ten, rpc_error};
 use futures_util::{Stream, StreamExt, stream};
@@ -11,8 +11,8 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError};
 use openraft::network::{RPCOption, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::SnapshotOf;
 use raftwire::raftpb::MessageType;
