@@ -26,16 +26,16 @@ type Failure<C> = Fault<<C as RaftTypeConfig>::NodeId>;
 pub(crate) struct Appends<'a, C: RaftTypes, S> {
     target: &'a Target<Ten<C>>,
     message_type: MessageType,
-    /// `None` once it has ended.
+    /// The requests from openraft. This is `None` after their stream has ended.
     input: Option<S>,
-    /// The rest of a request that was divided or deferred, or that found no room in the queue.
+    /// The unsent part of a request. The request was split, was deferred, or did not fit into the queue.
     rest: Option<AppendEntriesRequest<C>>,
     flight: Flight<Ten<C>>,
-    /// The end of the first request.
+    /// The last log id of the first request.
     first_end: Option<LogIdOf<C>>,
     /// The last accepted log id of the first request. It is not reported while later parts are unanswered.
     withheld: Option<LogIdOf<C>>,
-    /// The notice that waits for an append, and until when.
+    /// A commit notice that waits for the next append, and the deadline for sending it.
     notice: Option<(AppendEntriesRequest<C>, Instant)>,
     notice_alarm: Alarm,
     pace: Pace,
@@ -73,14 +73,14 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
         }
     }
 
-    /// Returns the results. They end once all requests are answered, or after the first that is no success.
+    /// Returns the stream of results. The stream ends when all requests are answered, or after the first failure.
     pub(crate) fn into_stream(self) -> BoxStream<'a, Result<AppendResult<C>, RPCError<C>>> {
         let (mut open, mut last) = (Some(self), None);
         Box::pin(stream::poll_fn(move |cx| {
             let Some(appends) = &mut open else { return Poll::Ready(last.take()) };
             let next = ready!(appends.poll_next(cx));
             let mut next = next.map(|it| it.map_err(|it| rpc_error(RPCTypes::AppendEntries, it)));
-            // An error must not lose the progress before it.
+            // Report the entries that the follower has accepted before reporting the error.
             if let (Some(Err(_)), Some(_)) = (&next, &appends.withheld) {
                 last = next.replace(Ok(Ok(appends.withheld.take())));
             }
@@ -160,7 +160,7 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
         Ok(sent.is_some())
     }
 
-    /// Converts an answer to a result. Withholds it until all parts of the first request are answered.
+    /// Converts a follower's answer into a result for openraft. Returns `None` until the whole first request is answered.
     fn result(&mut self, outcome: Outcome<Ten<C>>) -> Option<AppendResult<C>> {
         let Outcome::Accepted(accepted) = outcome else {
             return Some(release::append_result(outcome));

@@ -18,8 +18,8 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-/// A stream of appends ends after this long without one, so that an idle group has no task. The next append opens
-/// another one, and the leader does not notice it.
+/// A stream of appends closes after this idle time, so that an idle group needs no task.
+/// The next append opens a new stream. The leader does not notice that.
 const IDLE: Duration = Duration::from_secs(1);
 
 type Streams<C> = HashMap<MemberId, (Caller, mpsc::Sender<AppendEntriesRequest<C>>)>;
@@ -40,7 +40,7 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Follower<C, S> {
         self.streams.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes an append or a heartbeat.
+    /// Handles an append or a heartbeat.
     pub(crate) fn receive(self: &Arc<Self>, caller: Caller, message: Message) {
         let is_heartbeat = message.message_type == MessageType::HEARTBEAT;
         match self.link.read_append(caller.peer, message).map(wire::append_request) {
@@ -64,7 +64,7 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Follower<C, S> {
         }
     }
 
-    /// Adds an append to the stream of its call. The first append of a call replaces the stream of the last one.
+    /// Adds an append to the stream of its call. The first append of a new call replaces the peer's previous stream.
     fn append(self: &Arc<Self>, caller: Caller, mut request: AppendEntriesRequest<C>) {
         let mut streams = self.streams();
         if let Some((_, stream)) = streams.get(&caller.peer).filter(|(known, _)| *known == caller) {

@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 ///
 /// A node with this log forgets its votes when its process ends. It must not return under the same id.
 ///
-/// With `COPIES`, the commands are bytes, and the log copies them out of the blocks in which they have arrived.
+/// If `COPIES` is true, the commands are bytes, and the log copies them out of the transport's receive buffers.
 #[derive(Clone, Debug)]
 pub struct MemoryLog<C: RaftTypeConfig, const COPIES: bool = true>(Arc<Mutex<Log<C>>>);
 
@@ -88,7 +88,7 @@ impl<C: RaftTypeConfig<Entry: Clone>, const COPIES: bool> RaftLogReader<C>
     }
 }
 
-/// A received payload would keep its whole block alive. All copies share one allocation.
+/// Copies the new payloads into one allocation. Otherwise each payload would keep its whole receive buffer alive.
 fn copy_payloads<C: TypeConfig>(log: &mut Log<C>, start: usize) {
     let len = |entry: &C::Entry| match &entry.payload {
         EntryPayload::Normal(data) => data.as_ref().len(),
@@ -103,7 +103,7 @@ fn copy_payloads<C: TypeConfig>(log: &mut Log<C>, start: usize) {
     }
 }
 
-/// Implements the storage. `$keep` gets the log, and the position of the new entries.
+/// Implements openraft's storage trait. After an append, `$keep` is called with the log and the position of the new entries.
 macro_rules! storage {
     ($types:ident, $copies:literal, $keep:expr) => {
         impl<C: $types<Entry: Clone>> RaftLogStorage<C> for MemoryLog<C, $copies> {

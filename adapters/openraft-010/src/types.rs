@@ -14,7 +14,9 @@ pub const fn member_id(node: u64) -> MemberId {
     internal::member_id(node)
 }
 
-/// The data of an entry. It is `Bytes` with the `Display` that openraft demands, which shows only the length.
+/// The data of an entry.
+///
+/// This wraps `Bytes`, and adds the `Display` that openraft requires. `Display` shows only the length.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Payload(pub Bytes);

@@ -113,7 +113,7 @@ impl<C: RaftTypes<Responder = OneshotResponder<C>>> Local<Nine<C>, C::R> for Own
 
     fn last_log_id(&self) -> BoxFuture<'_, Option<LogId<C::NodeId>>> {
         Box::pin(async move {
-            // Raft publishes its metrics before it answers any call.
+            // Make any call first. openraft updates its metrics before it answers, so they are then current.
             self.raft.is_initialized().await.ok()?;
             self.raft.data_metrics().borrow().last_log.clone()
         })

@@ -58,7 +58,7 @@ impl<C: RaftTypes, S: Snapshots<C>> Network<C, S> {
     ///
     /// # Panics
     ///
-    /// Panics at a second call, and after [`serve`](Self::serve). Call it before `Raft::new`.
+    /// Panics if it is called twice, or after [`serve`](Self::serve). Call it before `Raft::new`.
     #[must_use]
     pub fn with_replica<H: Display>(
         self,
@@ -81,8 +81,9 @@ impl<C: RaftTypes, S: Snapshots<C>> Network<C, S> {
 
     /// Checks a command for `Raft::client_write`, and returns it as the other nodes will decode it.
     ///
-    /// Write the returned command. Then the leader applies the same as its followers, also if a field has `#[serde(skip)]`.
-    /// [`Forwarder::write`] runs this check itself, so its callers need not.
+    /// Pass the returned command to `client_write`. The leader and its followers then apply the same value,
+    /// even if a field has `#[serde(skip)]`.
+    /// [`Forwarder::write`] already runs this check.
     ///
     /// # Errors
     ///
@@ -91,9 +92,9 @@ impl<C: RaftTypes, S: Snapshots<C>> Network<C, S> {
         self.link.codec.commands.checked(&command)
     }
 
-    /// Returns the [`Forwarder`] of this node, whose responses have a [`Format`].
+    /// Returns the [`Forwarder`] of this node. The given [`Format`] encodes the responses to writes.
     ///
-    /// Call this on all nodes, because it also lets `raft` take the writes and reads of the others.
+    /// Call this on every node. The forwarder also passes the writes and reads of other nodes to `raft`.
     pub fn forwarder<F: Format<C::R>>(&self, raft: &Raft<C>, _format: F) -> Forwarder<C>
     where
         C: RaftTypes<Responder = OneshotResponder<C>>,

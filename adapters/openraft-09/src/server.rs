@@ -1,4 +1,4 @@
-//! Passes the requests of other nodes to the raft of a group, and sends its answers.
+//! Receives requests from other nodes, passes them to the local `Raft`, and sends back the responses.
 
 use crate::follower::Follower;
 use crate::snapshots::{ANY_LENGTH, Received, Snapshots};
@@ -14,7 +14,7 @@ use std::io;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-/// The handler of a group with its raft.
+/// Handles the messages that arrive for one group.
 pub(crate) struct Server<C: RaftTypes, S> {
     link: Arc<Link<Nine<C>>>,
     raft: Raft<C>,
@@ -46,7 +46,7 @@ impl<C: RaftTypes, S: Snapshots<C>> MessageHandler<Message> for Server<C, S> {
         let (link, caller) = (&self.link, Caller { peer, number: message.to });
         match message.message_type {
             ANSWER => link.calls.answer(peer, message),
-            // `save_snapshot` has installed it.
+            // `save_snapshot` has already installed the snapshot.
             MessageType::SNAP => {}
             MessageType::APP | MessageType::HEARTBEAT => self.follower.receive(caller, message),
             MessageType::VOTE => match link.read_vote_request(peer, &message) {

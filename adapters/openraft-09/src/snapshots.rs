@@ -256,7 +256,7 @@ impl<C: RaftTypes<SnapshotData: SnapshotData>> Snapshots<C> for Full {
             return Err(io::Error::other(OTHER_WAY));
         }
         let snapshot = Box::new(C::SnapshotData::receive(reader)?);
-        // Read to the end of the body. Only that shows that the leader has not failed or canceled the snapshot.
+        // Read the body to its end. Only a complete body proves that the leader has not failed or canceled the snapshot.
         io::copy(reader, &mut io::sink())?;
         let raft = raft.clone();
         Ok(Box::pin(async move {

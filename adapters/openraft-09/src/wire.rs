@@ -17,7 +17,7 @@ pub(crate) type MetaOf<C> =
 pub(crate) type RpcError<C, E> =
     RPCError<<C as RaftTypeConfig>::NodeId, <C as RaftTypeConfig>::Node, E>;
 
-/// The types `C` in this release.
+/// A marker that connects the type configuration `C` to the shared core of the adapters.
 #[derive(Debug)]
 pub(crate) struct Nine<C>(PhantomData<C>);
 

@@ -26,18 +26,18 @@ type Failure<C> = Fault<<C as RaftTypeConfig>::NodeId>;
 pub(crate) struct Appends<'a, C: RaftTypes, S> {
     target: &'a Target<Ten<C>>,
     message_type: MessageType,
-    /// `None` once it has ended.
+    /// The requests from openraft. This is `None` after their stream has ended.
     input: Option<S>,
-    /// The rest of a request that was divided or deferred, or that found no room in the queue.
+    /// The unsent part of a request. The request was split, was deferred, or did not fit into the queue.
     rest: Option<AppendEntriesRequest<C>>,
     flight: Flight<Ten<C>>,
     /// The highest log id of all results.
     reported: Option<LogIdOf<C>>,
-    /// The end of the first request.
+    /// The last log id of the first request.
     first_end: Option<LogIdOf<C>>,
     /// The last accepted log id of the first request. It is not reported while later parts are unanswered.
     withheld: Option<LogIdOf<C>>,
-    /// The notice that waits for an append, and until when.
+    /// A commit notice that waits for the next append, and the deadline for sending it.
     notice: Option<(AppendEntriesRequest<C>, Instant)>,
     notice_alarm: Alarm,
     pace: Pace,
@@ -76,14 +76,14 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
         }
     }
 
-    /// Returns the results. They end once all requests are answered, or after the first that is no success.
+    /// Returns the stream of results. The stream ends when all requests are answered, or after the first failure.
     pub(crate) fn into_stream(self) -> BoxStream<'a, Result<AppendResult<C>, RPCError<C>>> {
         let (mut open, mut last) = (Some(self), None);
         Box::pin(stream::poll_fn(move |cx| {
             let Some(appends) = &mut open else { return Poll::Ready(last.take()) };
             let next = ready!(appends.poll_next(cx));
             let mut next = next.map(|it| it.map_err(|it| rpc_error(RPCTypes::AppendEntries, it)));
-            // An error must not lose the progress before it.
+            // Report the entries that the follower has accepted before reporting the error.
             if let (Some(Err(_)), Some(_)) = (&next, &appends.withheld) {
                 last = next.replace(Ok(Ok(appends.withheld.take())));
             }
@@ -139,7 +139,8 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
                 return Some(request);
             }
             let due = self.pace.notice(now);
-            // The result of the newest request now waits for this one. That must not delay a commit.
+            // The result of the newest request is held back until this notice is answered.
+            // So send the notice at once if a commit depends on that result.
             let mut delays_commit = false;
             if let Some(newest) = self.flight.newest() {
                 newest.is_repeated = true;
@@ -170,11 +171,12 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
         Ok(sent.is_some())
     }
 
-    /// Returns what openraft may learn from an answer.
+    /// Converts a follower's answer into a result for openraft. Returns `None` if the result must be held back.
     ///
-    /// The alpha takes a result as the answer to all requests that end with its log id, and as proof that it still led
-    /// when it made the newest one. An older answer does not prove that, and a read would be stale. So such an answer
-    /// only reports the log id before its request. The answer to a later request reports the rest.
+    /// openraft's alpha treats a result as the answer to all requests that end with the same log id.
+    /// It then assumes that this node was still the leader when it sent the newest of them.
+    /// The answer to an older request does not prove that, so a read could be stale.
+    /// Such an answer therefore reports only the log id before its request. A later answer reports the rest.
     fn result(&mut self, (outcome, sent): Answered<Ten<C>>) -> Option<AppendResult<C>> {
         let Outcome::Accepted(mut accepted) = outcome else {
             return Some(release::append_result(outcome));

@@ -24,12 +24,12 @@ use std::sync::Arc;
 /// Sends the requests of one group to one node. openraft creates it through a [`Network`](crate::Network).
 pub struct Client<C, D> {
     target: Box<dyn Calling<C>>,
-    /// The type of the messages that carry appends. Heartbeats take another stream than entries.
+    /// The type of the messages that carry appends. Heartbeats and entries use different streams.
     append_type: MessageType,
     snapshots: Arc<Snapshots<D>>,
 }
 
-/// Holds a target in a struct that has no bounds.
+/// Hides the type of the target, so that the public struct `Client` needs no trait bounds.
 trait Calling<C>: Send + Sync + fmt::Debug {
     fn get(&self) -> &Target<Ten<C>>
     where
@@ -74,7 +74,7 @@ impl<C: RaftTypes, D: Data + 'static> RaftNetworkV2<C> for Client<C, D> {
         request: AppendEntriesRequest<C>,
         option: RPCOption,
     ) -> Result<AppendResponse<C>, RPCError<C>> {
-        // A large request is divided, and the last result counts.
+        // A large request is sent in parts. Return the result of the last part.
         let none = rpc_error(RPCTypes::AppendEntries, self.target.get().broken("no answer"));
         let results = self.stream_append(stream::iter([request]), option).await?;
         let last = results.fold(Err(none), async |_, result| result).await;

@@ -23,7 +23,7 @@ pub struct Network<C, D> {
     snapshots: Arc<Snapshots<D>>,
 }
 
-/// Holds a link in a struct that has no bounds.
+/// Hides the type of the link, so that the public struct `Network` needs no trait bounds.
 trait Linked<C>: Send + Sync {
     fn get(self: Arc<Self>) -> Arc<Link<Ten<C>>>
     where
@@ -61,7 +61,7 @@ impl<C: RaftTypes, D: Data + 'static> Network<C, D> {
     ///
     /// # Panics
     ///
-    /// Panics at a second call, and after [`serve`](Self::serve). Call it before `Raft::new`.
+    /// Panics if it is called twice, or after [`serve`](Self::serve). Call it before `Raft::new`.
     #[must_use]
     pub fn with_replica<H: fmt::Display>(
         self,
@@ -84,8 +84,9 @@ impl<C: RaftTypes, D: Data + 'static> Network<C, D> {
 
     /// Checks a command for `Raft::client_write`, and returns it as the other nodes will decode it.
     ///
-    /// Write the returned command. Then the leader applies the same as its followers, also if a field has `#[serde(skip)]`.
-    /// [`Forwarder::write`] runs this check itself, so its callers need not.
+    /// Pass the returned command to `client_write`. The leader and its followers then apply the same value,
+    /// even if a field has `#[serde(skip)]`.
+    /// [`Forwarder::write`] already runs this check.
     ///
     /// # Errors
     ///
@@ -94,9 +95,9 @@ impl<C: RaftTypes, D: Data + 'static> Network<C, D> {
         self.link().codec.commands.checked(&command)
     }
 
-    /// Returns the [`Forwarder`] of this node, whose responses have a [`Format`].
+    /// Returns the [`Forwarder`] of this node. The given [`Format`] encodes the responses to writes.
     ///
-    /// Call this on all nodes, because it also lets `raft` take the writes and reads of the others.
+    /// Call this on every node. The forwarder also passes the writes and reads of other nodes to `raft`.
     pub fn forwarder<S, F>(&self, raft: &Raft<C, S>, _format: F) -> Forwarder<C>
     where
         S: RaftStateMachine<C>,

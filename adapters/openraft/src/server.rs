@@ -1,4 +1,4 @@
-//! Passes the requests of other nodes to the raft of a group, and sends its answers.
+//! Receives requests from other nodes, passes them to the local `Raft`, and sends back the responses.
 
 use crate::follower::Follower;
 use crate::snapshots::{Data, Snapshots};
@@ -15,7 +15,7 @@ use raftwire_openraft_core::internal::{ANSWER, Ballot, Caller, Link, Place, fail
 use std::io;
 use std::sync::Arc;
 
-/// The handler of a group with its raft.
+/// Handles the messages that arrive for one group.
 pub(crate) struct Server<C: RaftTypes, S: RaftStateMachine<C>> {
     link: Arc<Link<Ten<C>>>,
     raft: Raft<C, S>,
@@ -68,7 +68,7 @@ impl<C: RaftTypes, S: RaftStateMachine<C, SnapshotData: Data>> MessageHandler<Me
         let caller = Caller { peer, number: message.to };
         match message.message_type {
             ANSWER => self.link.calls.answer(peer, message),
-            // `save_snapshot` has installed it.
+            // `save_snapshot` has already installed the snapshot.
             MessageType::SNAP => {}
             MessageType::APP | MessageType::HEARTBEAT => self.follower.receive(caller, message),
             _ => {
@@ -91,7 +91,7 @@ impl<C: RaftTypes, S: RaftStateMachine<C, SnapshotData: Data>> MessageHandler<Me
         let (vote, meta) = link.read_snapshot(peer, request)?;
         let _runtime = self.link.host.runtime.enter();
         let snapshot = self.snapshots.receive(reader)?;
-        // Read to the end of the body. Only that shows that the leader has not failed or canceled the snapshot.
+        // Read the body to its end. Only a complete body proves that the leader has not failed or canceled the snapshot.
         io::copy(reader, &mut io::sink())?;
         let snapshot = Snapshot { meta: wire::snapshot_meta(meta), snapshot };
         self.link.install(Caller { peer, number: request.to }, reader, async move {

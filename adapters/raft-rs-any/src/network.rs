@@ -114,13 +114,15 @@ impl<R: RaftCrate> Network<R> {
     ///
     /// # Errors
     ///
-    /// The address is invalid, or [`Transport::set_peer`] fails. With this crate's feature `tracing` or `log`, the error is also
-    /// logged as a warning. So code that applies an entry, and must not fail, can ignore it.
+    /// Fails if the address is invalid, or if [`Transport::set_peer`] fails.
+    ///
+    /// With this crate's feature `tracing` or `log`, this method also logs the error as a warning.
+    /// You can then ignore the result while you apply a log entry.
     pub fn set_peer(&self, host: u64, address: impl fmt::Display) -> io::Result<()> {
         let result = self.try_set_peer(host, &address);
         #[cfg(feature = "tracing")]
         if let Err(error) = &result {
-            // `Debug` escapes a line break in the address.
+            // Use `Debug`, so that a line break in the address cannot split the log line.
             tracing::warn!(peer = host, error = ?error.to_string(), "cannot add a peer");
         }
         result

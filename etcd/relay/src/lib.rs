@@ -1,8 +1,10 @@
-//! TCP relays between the members of a cluster. Benchmarks use them for a slow line, and tests to hold or cut connections.
+//! TCP relays between the members of a cluster.
+//!
+//! Benchmarks use the relays to simulate a slow network. Tests use them to pause or close connections.
 //!
 //! This crate is internal to raftwire, and has no stable API.
 //!
-//! The relays run on a thread of their own, so their CPU time is not counted for any member.
+//! The relays run on a separate thread of the calling process. So a benchmark does not count their CPU time for any member.
 
 #![doc(hidden)]
 #![allow(clippy::disallowed_methods, reason = "only the codec must do without clocks and threads")]
@@ -28,38 +30,42 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::{oneshot, watch};
 use tokio::task::AbortHandle;
 
-/// The pause after a failure to accept, such as a lack of free files.
+/// How long a relay waits after `accept` has failed, for example because no file descriptor is free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(10);
 
-/// The maximum size of a request's head, as in the transport.
+/// The maximum size of the head of an HTTP request. The transport has the same limit.
 const HEAD_BYTES_MAX: usize = 16 << 10;
 /// The first byte of a TLS connection.
 const TLS_HANDSHAKE: u8 = 22;
 
-/// The data that a rule gets about a connection.
+/// Describes a connection to the function that was passed to [`Relays::set_rule`].
 #[derive(Clone, Debug)]
 pub struct Connection {
-    /// The address of the relay that has accepted it.
+    /// The address of the relay that accepted the connection.
     pub relay: SocketAddr,
-    /// At least the head of its first request, or some bytes of a TLS handshake. Empty without [`Line::reads_heads`].
+    /// The first bytes from the client: the head of an HTTP request, or the start of a TLS handshake.
+    ///
+    /// This is empty unless [`Line::reads_heads`] is set.
     pub head: Vec<u8>,
 }
 
-/// A rule's decision for a connection.
+/// Whether a relay forwards, pauses or closes a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Passage {
     Open,
-    /// The connection stays open, and its bytes wait.
+    /// The connection stays open, but the relay forwards no bytes.
     Held,
-    /// The connection is closed. Bytes on their way are lost.
+    /// The relay closes the connection, and drops the bytes in flight.
     Cut,
 }
 
-/// The relays of one cluster, which share a [`Line`]. Dropping them closes their ports and connections.
+/// The relays of one cluster.
+///
+/// All relays share the delay and the bandwidth of one [`Line`]. Dropping this value closes their ports and connections.
 pub struct Relays {
     shared: Arc<Shared>,
     runtime: Handle,
-    /// The thread ends when the sender is dropped.
+    /// The relay thread, and a channel that stops the thread when its sender is dropped.
     thread: Option<(oneshot::Sender<()>, thread::JoinHandle<()>)>,
 }
 
@@ -70,14 +76,14 @@ struct Shared {
 
 struct State {
     rule: Box<dyn Fn(&Connection) -> Passage + Send>,
-    /// The task that accepts for each relay.
+    /// The address of each relay, and the task that accepts its connections.
     relays: BTreeMap<SocketAddr, AbortHandle>,
-    /// The open connections, and whether each is held. A connection ends when it is taken out of this list.
+    /// The open connections, each with a flag that pauses it. Removing a connection from this list closes it.
     connections: Vec<(Connection, watch::Sender<bool>)>,
 }
 
 impl Relays {
-    /// Starts the thread. All connections are open until [`set_rule`](Self::set_rule).
+    /// Starts the relay thread. The relays forward all connections until you call [`set_rule`](Self::set_rule).
     pub fn start(line: Line) -> io::Result<Self> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let handle = runtime.handle().clone();
@@ -103,7 +109,7 @@ impl Relays {
         listener.set_nonblocking(true)?;
         let (relay, shared) = (listener.local_addr()?, self.shared.clone());
         let listener = tokio::net::TcpListener::from_std(listener)?;
-        // The first connection must find its relay in the list.
+        // Hold the lock until the relay is registered. Otherwise `admit` could refuse its first connection.
         let mut state = self.shared.state();
         let accepting = self.runtime.spawn(async move {
             loop {
@@ -126,7 +132,9 @@ impl Relays {
         state.connections.retain(|(connection, _)| connection.relay != relay);
     }
 
-    /// Applies `rule` to the open connections, and from now on to new ones. A connection is new until its head has arrived.
+    /// Sets the function that decides whether each connection is forwarded, paused or closed.
+    ///
+    /// The rule applies at once to open connections. For a new connection, it applies after the relay has read the request head.
     pub fn set_rule(&self, rule: impl Fn(&Connection) -> Passage + Send + 'static) {
         let mut state = self.shared.state();
         state.connections.retain(|(connection, is_held)| {
@@ -144,7 +152,7 @@ impl Relays {
         self.shared.carrier.bypass(is_bypassed);
     }
 
-    /// Returns the bytes that all members have sent to each other so far.
+    /// Returns the total number of bytes that the relays have received, in both directions.
     pub fn bytes(&self) -> u64 {
         self.shared.carrier.bytes()
     }
@@ -197,7 +205,7 @@ impl Shared {
         }
     }
 
-    /// Adds a connection to the list, unless it is cut. Returns the channel that tells whether it is held.
+    /// Registers a new connection, and returns the flag that pauses it. Returns `None` if the connection must be closed.
     fn admit(&self, connection: Connection) -> Option<watch::Receiver<bool>> {
         let mut state = self.state();
         let passage = (state.rule)(&connection);

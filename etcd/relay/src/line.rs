@@ -1,7 +1,9 @@
 //! Carries the bytes of all connections, with the delay and the bandwidth of a [`Line`].
 //!
-//! All connections of a cluster share one bandwidth. A separate limit for each relay would favour some contenders:
-//! they differ in which member opens a connection.
+//! The relay forwards bytes in *pieces*. A piece is the result of one read.
+//!
+//! All connections of a cluster share one bandwidth limit. The measured programs differ in which member opens a connection.
+//! So a separate limit for each relay would favour some of them.
 
 use crate::Timer;
 use fastrand::Rng;
@@ -24,7 +26,7 @@ const WINDOW_BYTES: usize = 4 << 20;
 /// Each piece uses this many bytes of the window in addition to its payload.
 const OVERHEAD_BYTES: usize = 128;
 
-/// The size limits of a piece. Within them, the maximum size is what the link sends in 1 ms.
+/// A piece holds at most the bytes that the link sends in 1 ms. These constants limit that size.
 ///
 /// A large message therefore delays other messages only briefly.
 const PIECE_BYTES_MIN: usize = 1500;
@@ -38,7 +40,7 @@ const BOOKED_AHEAD: Duration = Duration::from_millis(2);
 /// After a single faster heartbeat, a raftwire leader would treat its follower as nearby.
 const BYPASS_ROUND_TRIP: Duration = Duration::from_millis(2);
 
-/// How long a chopped piece waits for the bytes that it is joined with.
+/// How long a relay waits for more bytes when it joins several writes into one piece.
 const JOIN_TIME: Duration = Duration::from_millis(1);
 
 /// The network between the members. The default adds no delay and no limit.
@@ -46,9 +48,9 @@ const JOIN_TIME: Duration = Duration::from_millis(1);
 pub struct Line {
     pub round_trip: Duration,
     pub bits_per_s: Option<u64>,
-    /// With a seed, the line splits and joins the bytes at random places.
+    /// If this is set, the relays split and join the writes at random places, using this seed.
     pub chopping_seed: Option<u64>,
-    /// Whether a relay waits for the start of each connection, so that a rule can read it.
+    /// Whether a relay reads the request head of each connection before it connects to the member.
     pub reads_heads: bool,
 }
 
@@ -56,7 +58,7 @@ pub(crate) struct Carrier {
     pub(crate) line: Line,
     is_bypassed: AtomicBool,
     bytes: AtomicU64,
-    /// Each direction of a connection chops with another seed.
+    /// Counts the directions of all connections, so that each direction gets its own random seed.
     directions: AtomicU64,
     /// The time at which the link is free again. The lock is fair, so the connections take turns.
     link: Mutex<(Instant, Timer)>,
@@ -64,11 +66,11 @@ pub(crate) struct Carrier {
     wire: UnboundedSender<(Instant, Piece, UnboundedSender<Piece>)>,
 }
 
-/// The bytes of one read, and the permit for the window space that they use.
+/// The bytes of one read, and a permit that counts them against [`WINDOW_BYTES`].
 type Piece = (Vec<u8>, OwnedSemaphorePermit);
 
 impl Carrier {
-    /// Starts the delivery on the current runtime.
+    /// Spawns the task that delivers the pieces, on the current runtime.
     pub(crate) fn start(line: Line) -> io::Result<Self> {
         let (wire, pieces) = unbounded_channel();
         tokio::spawn(deliver(pieces, Timer::new()?));
@@ -85,14 +87,16 @@ impl Carrier {
         self.bytes.load(Relaxed)
     }
 
-    /// Returns the line, without its limits while it is bypassed.
+    /// Returns the current settings. During a bypass, the round trip is short and the bandwidth has no limit.
     fn current(&self) -> Line {
         let round_trip = self.line.round_trip.min(BYPASS_ROUND_TRIP);
         let short = Line { round_trip, bits_per_s: None, ..self.line };
         if self.is_bypassed.load(Relaxed) { short } else { self.line }
     }
 
-    /// Connects `dialer` to a member until both directions are closed. `head` has been read from the dialer already.
+    /// Connects to `member`, and forwards bytes until both directions are closed.
+    ///
+    /// `head` holds the bytes that were already read from `dialer`. They are sent first.
     pub(crate) async fn connect(
         &self,
         mut dialer: TcpStream,
@@ -170,7 +174,7 @@ impl Carrier {
     }
 }
 
-/// Reads a piece of a random size. All magnitudes up to the size of `buffer` are equally likely.
+/// Reads a piece of a random size. The size is limited by a random power of two, so small pieces are common.
 async fn read_chopped(
     from: &mut (impl AsyncRead + Unpin),
     buffer: &mut [u8],
@@ -192,7 +196,7 @@ async fn read_chopped(
     Ok(count)
 }
 
-/// Passes each piece to the writer of its connection when it is due.
+/// Waits until the arrival time of each piece, and then passes the piece to the writer of its connection.
 async fn deliver(
     mut wire: UnboundedReceiver<(Instant, Piece, UnboundedSender<Piece>)>,
     timer: Timer,

@@ -57,7 +57,7 @@ fn a_member_that_does_not_read_stops_the_sender() {
     let relays = relays(Some(1000), None);
     let (mut dialer, _member) = connection(&relays);
     dialer.set_write_timeout(Some(Duration::from_millis(200))).unwrap();
-    // The kernel's buffers on both sides hold some MiB too.
+    // A write blocks only after the relay's window and the kernel's socket buffers are full. That takes several MiB.
     let block = vec![0; 1 << 20];
     assert!((0..256).any(|_| dialer.write_all(&block).is_err()));
 }
@@ -98,7 +98,7 @@ fn a_rule_reads_the_head_and_holds_or_cuts_its_connection() {
     for_a(Passage::Open);
     held_end.read_exact(&mut [0]).unwrap();
 
-    // A cut is final, however soon it heals.
+    // A cut connection stays closed, even if the next rule allows it at once.
     for_a(Passage::Cut);
     for_a(Passage::Open);
     assert_eq!(held_end.read(&mut [0]).unwrap(), 0);

@@ -1,4 +1,4 @@
-//! Waits for less than a millisecond.
+//! A timer with a resolution below one millisecond.
 
 use std::io;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use {
     tokio::io::{Interest, unix::AsyncFd},
 };
 
-/// A precise timer. Those of tokio have a resolution of 1 ms, which is longer than a commit.
+/// A precise timer. tokio's timers have a resolution of 1 ms, and a commit takes less than that.
 #[derive(Debug)]
 #[cfg(target_os = "linux")]
 pub struct Timer(AsyncFd<OwnedFd>);
@@ -49,7 +49,7 @@ impl Timer {
     }
 }
 
-/// Other systems run no benchmark with a relay, so tokio's timer is enough.
+/// The benchmarks run only on Linux. On other systems, tokio's timer is precise enough for the tests.
 #[derive(Debug)]
 #[cfg(not(target_os = "linux"))]
 pub struct Timer;

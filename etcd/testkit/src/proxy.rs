@@ -1,4 +1,4 @@
-//! A relay in front of one member, which splits and joins everything that passes through it at random places.
+//! A relay in front of one member. It splits and joins the forwarded bytes at random places.
 
 use raftwire_relay::{Line, Passage, Relays};
 use std::cell::Cell;
@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 pub struct Proxy {
     pub address: SocketAddr,
     relays: Relays,
-    /// What happens to the connections that ask for a stream, and to all others.
+    /// The first value applies to connections that request a stream. The second applies to all other connections.
     passages: Cell<[Passage; 2]>,
 }
 
@@ -22,17 +22,21 @@ impl Proxy {
         Self { address, relays, passages: [Passage::Open; 2].into() }
     }
 
-    /// Closes each connection that asks for a stream, so that members send their messages as requests. Ends a silence.
+    /// Closes each connection that requests a stream, so that members send their messages as requests.
+    ///
+    /// This also undoes [`silence`](Self::silence).
     pub fn refuse_streams(&self, refuses: bool) {
         self.set([if refuses { Passage::Cut } else { Passage::Open }, Passage::Open]);
     }
 
-    /// Transfers nothing from now on, and keeps all connections open, like a host that is gone without a word.
+    /// Stops forwarding bytes, but keeps all connections open. This simulates a host that has lost power.
     pub fn silence(&self) {
         self.set([Passage::Held; 2]);
     }
 
-    /// Closes all connections that have sent a request, and ends a silence. Bytes that are on their way are lost.
+    /// Closes all connections that have sent a request, and drops their bytes in flight.
+    ///
+    /// This also undoes [`silence`](Self::silence).
     pub fn cut(&self) {
         let passages = self.passages.get();
         self.set([Passage::Cut; 2]);

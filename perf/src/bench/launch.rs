@@ -1,4 +1,6 @@
-//! Launches the cluster of one contender: a folder, the members, and the relays that put a [`Distance`] between them.
+//! Starts the cluster of one contender.
+//!
+//! A cluster has members, a data folder, and relays that simulate the [`Distance`] between the members.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,21 +17,25 @@ use super::error::{BenchError, Fault};
 use super::process::{Process, Url};
 use super::scratch::Scratch;
 
-/// A running cluster. `M` is a program with etcd's flags, or a [`Process`] that takes requests on its input.
+/// A running cluster.
+///
+/// `M` is the type of its members: a server with etcd's flags, or a [`Process`] that reads requests from its standard input.
 #[derive(Debug)]
 pub(super) struct Launched<M> {
     pub(super) members: Vec<M>,
-    /// The name of the load, for errors.
+    /// The name of the load. It appears in error messages.
     pub(super) load: String,
     contender: String,
-    /// Loopback needs no relays.
+    /// This is `None` if the members connect directly.
     relays: Option<Relays>,
     // Dropped after the processes have ended.
     scratch: Option<Scratch>,
 }
 
 impl<M> Launched<M> {
-    /// Prepares the relays, and a new folder inside `folder` if there is one. Then `found` starts the members.
+    /// Starts the relays, and then calls `found` to start the members.
+    ///
+    /// If `folder` is set, the cluster gets a new data folder inside it.
     pub(super) fn start(
         contender: &str,
         load: &str,
@@ -54,7 +60,7 @@ impl<M> Launched<M> {
         self.scratch.as_ref().map_or_else(|| Path::new(""), Scratch::path)
     }
 
-    /// Returns the address at which the others reach a member that listens at `own`.
+    /// Starts a relay for the member that listens at `own`, and returns its address. Without relays, returns `own`.
     pub(super) fn in_front_of(&self, own: SocketAddr) -> io::Result<SocketAddr> {
         self.relays.as_ref().map_or(Ok(own), |relays| relays.in_front_of(own))
     }
@@ -67,17 +73,17 @@ impl<M> Launched<M> {
         self.relays.as_ref().map_or(0, Relays::bytes)
     }
 
-    /// Names the contender and its load, and adds the end of the members' logs.
+    /// Builds an error that names the contender and its load, and quotes the last lines of the members' logs.
     pub(super) fn failed(&self, fault: impl Into<Fault>) -> BenchError {
         fault.into().of(&self.contender, &self.load, self.scratch.as_ref())
     }
 }
 
-/// The first process has the position 0, and is member 1 in errors.
+/// The parameter `at` is the index of a process. Error messages count the members from 1.
 impl Launched<Process> {
-    /// Sends `start` to a process, and returns the URL at which the others reach its new node.
+    /// Tells a process to start a node. Returns the URL that the other nodes must dial.
     ///
-    /// `request` gets the URL of the node's relay, if there is one.
+    /// The function `request` builds the request. Its argument is the URL of the node's relay, or `None` without relays.
     pub(super) fn start_node<T: Serialize>(
         &mut self,
         at: usize,
@@ -104,7 +110,7 @@ impl Launched<Process> {
         self.members[at].ask(op, body, time_max).map_err(|reason| named(at, &reason))
     }
 
-    /// Asks all processes before it reads the first answer.
+    /// Sends a request to all processes, and then collects their answers.
     pub(super) fn ask_all<T: DeserializeOwned>(
         &mut self,
         op: &str,

@@ -463,9 +463,11 @@ impl<M: TransportMessage> Transport<M> {
         self.peers.find(peer).map(|peer| peer.status()).unwrap_or_default()
     }
 
-    /// Returns the queued messages and bytes of all peers. A writer can pause while they are above a limit.
+    /// Returns the number and the size of the messages that are queued for all peers.
     ///
-    /// A message counts until the socket has taken it, and a socket takes several MiB.
+    /// Use this for back-pressure: pause your writers while the result is above a limit.
+    ///
+    /// A message leaves the queue when it is written to the socket, whose buffer holds several MiB.
     /// Peers that are known to be unreachable do not count, so a dead one cannot hold up the writers.
     #[must_use]
     pub fn waiting(&self) -> QueueLevel {

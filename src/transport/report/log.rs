@@ -37,7 +37,7 @@ pub(crate) struct EventLog {
     others: LogLimit,
 }
 
-/// The address and the id of the sender of a refused request, and the reason.
+/// A refused request: the sender's address, the sender's id, and the reason.
 type Refusal = (Option<IpAddr>, Option<MemberId>, String);
 
 impl EventLog {
@@ -83,7 +83,7 @@ impl EventLog {
 
     /// Whether the same refusal has happened within the last `PERIOD`.
     ///
-    /// A replaced process, or one with a wrong secret or another wrong setting, may keep dialing for hours.
+    /// A process that was replaced, or that has a wrong setting, may keep dialing for hours.
     fn repeats_refusal(&self, event: &Event<'_>, facts: Facts<'_>) -> bool {
         let refusal = match *event {
             Event::Refused { from, status: Some(401 | 409 | 412), reason } => {

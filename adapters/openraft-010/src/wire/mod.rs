@@ -12,7 +12,7 @@ use openraft::{RPCTypes, StoredMembership};
 use raftwire_openraft_core::internal::{Append, Fault, Meta, Received, Refusal};
 use std::marker::PhantomData;
 
-/// The types `C` in this release.
+/// A marker that connects the type configuration `C` to the shared core of the adapters.
 #[derive(Debug)]
 pub(crate) struct Ten<C>(PhantomData<C>);
 

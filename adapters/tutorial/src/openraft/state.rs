@@ -1,4 +1,4 @@
-//! The register: a command is the new word.
+//! The state of the register. It holds one word, and each command replaces that word.
 
 pub type Command = String;
 pub type Response = ();

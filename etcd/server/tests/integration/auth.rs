@@ -20,7 +20,7 @@ fn call<A: Message + Default + 'static>(
     crate::support::call(client, method, request).map_err(|status| status.message().to_owned())
 }
 
-/// Returns whether a change of the leader can cause this error.
+/// Returns whether a leader election may have caused this error message.
 fn may_come_from_election(error: &str) -> bool {
     ["timed out", "deadline", "leader"].iter().any(|words| error.contains(words))
 }

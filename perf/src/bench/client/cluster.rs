@@ -57,7 +57,7 @@ impl AnyClients {
 #[derive(Debug)]
 pub(super) struct Cluster {
     load: Load,
-    /// Once the authentication is on, the targets of its members have the token of root.
+    /// The running cluster. After authentication is enabled, the `target` of each member holds the token of the user root.
     launched: Launched<Member>,
     warm_up_min: Duration,
     certificate: Option<PathBuf>,

@@ -105,7 +105,7 @@ impl Cluster {
         self.launched.ask_all(op, Nothing {}, ANSWER_TIME_MAX)
     }
 
-    /// Runs a load, and checks that all nodes have applied it. `name` is that of the load, for errors.
+    /// Runs a load, and checks that all nodes have applied its writes. Error messages call the load `name`.
     pub(super) fn run(
         &mut self,
         load: Load,

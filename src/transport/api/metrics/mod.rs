@@ -77,7 +77,7 @@ impl Metrics {
     #[must_use]
     pub fn to_text(&self) -> String {
         let mut families = self.collect();
-        // The encoder fails only for a family without a value, such as one of peers while there is no peer.
+        // Prometheus's encoder rejects a metric that has no values. The metrics of peers have none until a peer is added.
         families.retain(|family| !family.get_metric().is_empty());
         TextEncoder::new().encode_to_string(&families).unwrap_or_default()
     }

@@ -563,7 +563,9 @@ impl Contact {
         self.reach.failure.as_ref()
     }
 
-    /// Whether a wrong setting makes the dials fail, although the peer's own streams keep it reachable.
+    /// Whether a wrong setting makes this member's dials fail, while the peer still looks reachable.
+    ///
+    /// That happens if the peer has opened the streams from its side.
     #[cfg(feature = "prometheus")]
     pub(crate) fn hides_wrong_setting(&self) -> bool {
         let only_peer_dials = self.count(Role::Dialed) == 0 && self.count(Role::Pushed) > 0;

@@ -19,7 +19,7 @@ use std::sync::Mutex;
 /// The sender and the receiver.
 pub(crate) type Link = (u64, u64);
 
-/// All relays. They end when this is dropped.
+/// The relays in front of all members. Dropping this value closes them.
 pub(crate) struct Links {
     relays: Relays,
     state: Mutex<State>,
@@ -47,7 +47,7 @@ impl Links {
         format!("http://{}", self.change(|it| *it.addresses.entry(member).or_insert_with(start)))
     }
 
-    /// Closes the relay of a member, as if the member had moved. Its next URL is a new one.
+    /// Closes the relay of a member, as if the member had moved. The next call of `url` starts a new relay.
     pub(crate) fn move_member(&self, member: u64) {
         let address = self.change(|it| it.addresses.remove(&member));
         self.relays.close(address.expect("the member has a relay"));
