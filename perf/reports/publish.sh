@@ -52,6 +52,8 @@ for name; do
     echo "measuring $name"
     read -r -a arguments <<<"${options[$name]}"
     report=$("$raftwire" bench "${arguments[@]}" --full --json) || { failed+=("$name") && continue; }
+    # The command succeeds although it has left out a load, for example without strace.
+    if grep -oE '"[^"]* not measured: [^"]*"' <<<"$report" >&2; then failed+=("$name") && continue; fi
     # The paths in a published report are relative to the checkout.
     printf '%s\n' "${report//"$PWD/"}" >"perf/reports/$name.json"
 done
