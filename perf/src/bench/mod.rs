@@ -54,7 +54,7 @@ pub(crate) use stream::end::{Args as EndArgs, run as run_end};
 ///
 /// The codec is measured beside codecs on prost, quick-protobuf and buffa. The transport is measured beside a tonic
 /// stream, and beside prost over a length-delimited codec. `--against etcd` adds etcd's own code to
-/// all parts.
+/// all parts except `embed`.
 ///
 /// Exit codes: 0 measured. 1 answers were wrong, members disagreed, a captured stream was
 /// malformed, or `--compare` found a row worse. 2 usage or I/O.

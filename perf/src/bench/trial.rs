@@ -31,8 +31,8 @@ pub(crate) struct Settings {
     #[arg(long, global = true, value_name = "TIME", value_parser = time)]
     duration: Option<Duration>,
 
-    /// How often the contenders alternate [default: 3, failover 1; with --full codec 7, stream, commit and failover 5,
-    /// database 3]
+    /// How often the contenders alternate [default: 3, failover 1; with --full codec and snapshot 7, database 3,
+    /// others 5]
     #[arg(long, global = true, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
     repetitions: Option<u32>,
 

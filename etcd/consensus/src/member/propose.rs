@@ -33,7 +33,7 @@ impl<S: StateMachine> Member<S> {
         (self.raft.role() == Role::Leader).then(|| self.raft.term())
     }
 
-    /// Returns whether this member leads and its unapplied entries take too much memory.
+    /// Returns whether this member leads and the entries in its memory exceed their limit.
     pub(super) fn is_full(&self) -> bool {
         self.raft.role() == Role::Leader && self.has_large_log()
     }

@@ -35,7 +35,7 @@ pub(crate) struct Budgets {
     pub(crate) message_bytes: usize,
     /// The bytes of the large requests that are on their way through the log.
     ///
-    /// A leader with 64 MiB of unapplied entries drops forwarded requests, and their clients would time out.
+    /// A leader with 128 MiB of entries in memory drops forwarded requests, and their clients would time out.
     pub(super) large_bytes: Allowance,
     /// Limits the bytes of large requests that the member sends again after their leader has failed.
     ///
