@@ -103,7 +103,7 @@ impl HttpClient {
         };
         let outdated = async {
             match way {
-                Some(way) => way.outdated().await,
+                Some(way) => way.outdated_and_silent(|| 0).await,
                 None => std::future::pending().await,
             }
         };

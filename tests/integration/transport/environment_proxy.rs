@@ -257,6 +257,24 @@ async fn a_call_goes_directly_if_the_proxy_refuses_tunnels() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stream_through_the_proxy_is_replaced_only_once_it_is_silent() {
+    let site = Site::new(Mode::Forwards);
+    let [one, two] = site.pair(None).await;
+    // Open streams still pass. The refused tunnel makes member 1 choose the direct way.
+    site.proxy.set(Mode::PassesNoStreams);
+    echo(&two);
+    call(&one, "echo", body(9)).await.unwrap().unwrap();
+    for index in 0..20 {
+        two.send_and_settle(&[control(MessageType::HEARTBEAT, 2, 1, index)]).await;
+        sleep(ms(100)).await;
+    }
+    assert_eq!(one.recorder.events("from 2 ended"), ["msgapp from 2 ended: Replaced"]);
+    sleep(ms(2000)).await;
+    assert_eq!(one.recorder.events("message from 2 ended"), ["message from 2 ended: Replaced"]);
+    assert_open(&one, &two);
+}
+
+#[tokio::test(start_paused = true)]
 async fn goes_directly_if_the_proxy_leads_to_another_cluster_or_closes_streams() {
     let headers = |cluster| format!("X-Etcd-Cluster-ID: {cluster}\r\nX-Server-Version: 3.6.0\r\n");
     let other = responds(response("412 Precondition Failed", &headers(8), "cluster ID mismatch\n"));

@@ -153,7 +153,8 @@ impl<M: TransportMessage> StreamReader<M> {
         let delivery = async {
             let reading = pin!(self.read(stream));
             let Some(proxy) = proxy else { return reading.await };
-            match first(reading, proxy.outdated()).await {
+            let read_bytes = || peer.counters(*kind).read_bytes();
+            match first(reading, proxy.outdated_and_silent(read_bytes)).await {
                 First::Left(error) => error,
                 First::Right(()) => ConnectionError::Replaced,
             }

@@ -23,10 +23,15 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{error, fmt};
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// How long a dial waits for the probe of one way before it turns to the other way. RFC 8305 has the same delay.
 const HEAD_START: Duration = Duration::from_millis(250);
+
+/// How long a connection may be silent after the other way is chosen.
+///
+/// A peer that wakes from a stall answers on both ways at once. Closing its stream would lose the messages that have waited for it.
+const SILENCE_MAX: Duration = Duration::from_millis(500);
 
 /// The pause after a failed probe, if the other way is chosen.
 const PROBE_PAUSE: Duration = Duration::from_secs(1);
@@ -196,9 +201,18 @@ impl Way {
         self.route.state.borrow().chosen != Some(self.kind)
     }
 
-    /// Resolves once the other way is chosen.
-    pub(crate) async fn outdated(&self) {
-        self.route.until(|state| state.chosen != Some(self.kind)).await;
+    /// Resolves once the other way is chosen, and the connection has then been silent for [`SILENCE_MAX`].
+    ///
+    /// `read_bytes` returns how much the connection has received.
+    pub(crate) async fn outdated_and_silent(&self, read_bytes: impl Fn() -> u64) {
+        loop {
+            self.route.until(|state| state.chosen != Some(self.kind)).await;
+            let before = read_bytes();
+            sleep(SILENCE_MAX).await;
+            if read_bytes() == before {
+                return;
+            }
+        }
     }
 
     async fn open(&self, purpose: Purpose) -> io::Result<BoxSocket> {
