@@ -35,7 +35,8 @@ pub(crate) struct Appends<'a, C: RaftTypes, S> {
     first_end: Option<LogIdOf<C>>,
     /// The last accepted log id of the first request. It is not reported while later parts are unanswered.
     withheld: Option<LogIdOf<C>>,
-    /// A commit notice that waits for the next append, and the deadline for sending it.
+    /// A request that only announces a new commit index, and its deadline.
+    /// The request is held back, because the next append may carry that index too.
     notice: Option<(AppendEntriesRequest<C>, Instant)>,
     notice_alarm: Alarm,
     pace: Pace,

@@ -64,7 +64,8 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Follower<C, S> {
         }
     }
 
-    /// Adds an append to the stream of its call. The first append of a new call replaces the peer's previous stream.
+    /// Passes an append to openraft, on the input stream for the leader's current call.
+    /// If the leader has started a new call, a new stream replaces the old one.
     fn append(self: &Arc<Self>, caller: Caller, mut request: AppendEntriesRequest<C>) {
         let mut streams = self.streams();
         if let Some((_, stream)) = streams.get(&caller.peer).filter(|(known, _)| *known == caller) {

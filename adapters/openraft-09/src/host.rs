@@ -35,7 +35,7 @@ impl Host {
 
     /// Returns the network of a group whose commands, ids and nodes have a [`Format`].
     ///
-    /// `address` returns the `HOST:PORT` or the URL of a node's host. Otherwise this works like [`network`](Self::network).
+    /// `address` returns the `HOST:PORT` or the URL of a node's host. In all other respects, this method works like [`network`](Self::network).
     #[must_use]
     pub fn network_with_nodes<C, F>(
         &self,

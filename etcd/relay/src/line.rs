@@ -2,7 +2,7 @@
 //!
 //! The relay forwards bytes in *pieces*. A piece is the result of one read.
 //!
-//! All connections of a cluster share one bandwidth limit. The measured programs differ in which member opens a connection.
+//! All connections of a cluster share one bandwidth limit. In some of the measured programs the sender opens a connection, and in others the receiver.
 //! So a separate limit for each relay would favour some of them.
 
 use crate::Timer;
@@ -26,7 +26,7 @@ const WINDOW_BYTES: usize = 4 << 20;
 /// Each piece uses this many bytes of the window in addition to its payload.
 const OVERHEAD_BYTES: usize = 128;
 
-/// A piece holds at most the bytes that the link sends in 1 ms. These constants limit that size.
+/// One read takes at most the bytes that the link sends in 1 ms. These constants bound that size.
 ///
 /// A large message therefore delays other messages only briefly.
 const PIECE_BYTES_MIN: usize = 1500;
@@ -50,7 +50,7 @@ pub struct Line {
     pub bits_per_s: Option<u64>,
     /// If this is set, the relays split and join the writes at random places, using this seed.
     pub chopping_seed: Option<u64>,
-    /// Whether a relay reads the request head of each connection before it connects to the member.
+    /// Whether a relay waits for the head of a connection's first HTTP request before it connects to the member.
     pub reads_heads: bool,
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct Carrier {
     pub(crate) line: Line,
     is_bypassed: AtomicBool,
     bytes: AtomicU64,
-    /// Counts the directions of all connections, so that each direction gets its own random seed.
+    /// A counter that gives each direction of each connection its own random seed.
     directions: AtomicU64,
     /// The time at which the link is free again. The lock is fair, so the connections take turns.
     link: Mutex<(Instant, Timer)>,
@@ -70,7 +70,7 @@ pub(crate) struct Carrier {
 type Piece = (Vec<u8>, OwnedSemaphorePermit);
 
 impl Carrier {
-    /// Spawns the task that delivers the pieces, on the current runtime.
+    /// Spawns a task on the current runtime. The task forwards the received bytes after the simulated delay.
     pub(crate) fn start(line: Line) -> io::Result<Self> {
         let (wire, pieces) = unbounded_channel();
         tokio::spawn(deliver(pieces, Timer::new()?));
@@ -87,7 +87,8 @@ impl Carrier {
         self.bytes.load(Relaxed)
     }
 
-    /// Returns the current settings. During a bypass, the round trip is short and the bandwidth has no limit.
+    /// Returns the delay and the bandwidth that apply now.
+    /// While the slow link is bypassed, the round trip is short and the bandwidth has no limit.
     fn current(&self) -> Line {
         let round_trip = self.line.round_trip.min(BYPASS_ROUND_TRIP);
         let short = Line { round_trip, bits_per_s: None, ..self.line };

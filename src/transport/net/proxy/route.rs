@@ -28,9 +28,10 @@ use tokio::time::{Instant, sleep, timeout};
 /// How long a dial waits for the probe of one way before it turns to the other way. RFC 8305 has the same delay.
 const HEAD_START: Duration = Duration::from_millis(250);
 
-/// How long a connection may be silent after the other way is chosen.
+/// How long an open connection may be silent after the member has switched between the proxy and direct dials.
 ///
-/// A peer that wakes from a stall answers on both ways at once. Closing its stream would lose the messages that have waited for it.
+/// A peer that wakes from a stall answers the direct probe and a stream through the proxy at the same time.
+/// Closing that stream at once would lose the messages that the peer has just written to it.
 const SILENCE_MAX: Duration = Duration::from_millis(500);
 
 /// The pause after a failed probe, if the other way is chosen.

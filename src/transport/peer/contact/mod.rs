@@ -565,7 +565,7 @@ impl Contact {
 
     /// Whether a wrong setting makes this member's dials fail, while the peer still looks reachable.
     ///
-    /// That happens if the peer has opened the streams from its side.
+    /// The peer looks reachable if its own dials succeed, because it then opens the streams in both directions.
     #[cfg(feature = "prometheus")]
     pub(crate) fn hides_wrong_setting(&self) -> bool {
         let only_peer_dials = self.count(Role::Dialed) == 0 && self.count(Role::Pushed) > 0;
