@@ -10,7 +10,7 @@ use crate::state_machine::StateMachine;
 use crate::trace::Recorder;
 use bytes::{Bytes, BytesMut};
 use raftwire::MemberId;
-use raftwire::raftpb::{Entry, Message};
+use raftwire::raftpb::{Entry, Message, MessageType};
 use raftwire_raft::{Position, Progress};
 use raftwire_storage::snap::ReceivedState;
 use std::collections::VecDeque;
@@ -349,6 +349,16 @@ impl<S: StateMachine> Mailbox<S> {
             && queues.proposals.is_empty()
             && queues.requests.is_empty()
             && queues.inputs.is_empty()
+    }
+
+    /// Takes the answers to the heartbeats of `term`, and leaves all else for [`swap`](Self::swap).
+    pub(super) fn take_heartbeat_answers(&self, term: u64) -> Vec<Input<S>> {
+        self.is_woken.store(false, Ordering::Release);
+        let is_answer = |input: &mut Input<S>| {
+            matches!(input, Input::Message { message, .. }
+                if message.message_type == MessageType::HEARTBEAT_RESP && message.term == term)
+        };
+        self.queues().inputs.extract_if(.., is_answer).collect()
     }
 
     /// Swaps the queues with the empty ones of the loop. The log has `room` for normal proposals.

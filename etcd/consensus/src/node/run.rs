@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tracing::{Span, debug, error, warn};
 
 /// Runs the member until it is stopped or fails.
@@ -54,6 +54,7 @@ pub(super) async fn run<S: StateMachine>(
         voters_changed: true,
         published_ends: (0, 0),
         published_confirmation: None,
+        slow_turn_end: None,
         removed_ticks: 0,
         jobs: JoinSet::new(),
     };
@@ -118,6 +119,8 @@ struct NodeLoop<S: StateMachine> {
     /// The commit index and the log's last index, as the loop has last published them.
     published_ends: (u64, u64),
     published_confirmation: Option<(u64, Duration)>,
+    /// When the last turn ended, if it took over a quarter of an election timeout.
+    slow_turn_end: Option<Duration>,
     /// The ticks since the cluster removed this member.
     removed_ticks: u32,
     jobs: JoinSet<()>,
@@ -189,9 +192,12 @@ impl<S: StateMachine> NodeLoop<S> {
             if self.member.has_work() {
                 let begin = Instant::now();
                 self.make_turn().await?;
+                let took = begin.elapsed();
+                let was_slow = took > self.config.election_timeout() / 4;
+                self.slow_turn_end = was_slow.then(|| self.late_timer.now());
                 // Clients that got an answer can make their next request now. Then the next append
                 // carries both the new entries and the commit index.
-                yield_after_turn(begin.elapsed()).await;
+                yield_after_turn(took).await;
             } else if self.mailbox.is_empty(self.room()) {
                 self.send_commit_notices();
                 return Ok(());
@@ -268,6 +274,9 @@ impl<S: StateMachine> NodeLoop<S> {
         self.handle_updates();
         // Let the stream writers run before the fsync blocks this thread.
         yield_once().await;
+        if let Some(since) = self.slow_turn_end {
+            self.hear_quorum(since).await?;
+        }
         catch_panic(|| {
             self.member.persist(send)?;
             self.publish_log_ends();
@@ -277,6 +286,28 @@ impl<S: StateMachine> NodeLoop<S> {
         self.handle_updates();
         self.mailbox.syncs.store(self.member.syncs(), Ordering::Relaxed);
         self.publish_status();
+        Ok(())
+    }
+
+    /// Delays a leader's sync by at most a tick, until a quorum has answered heartbeats that left after `since`.
+    ///
+    /// Otherwise the leader would read the answers only after the sync. With slow syncs, each confirmation would
+    /// then be too old when it arrives. The leader waits only if a caller needs a confirmation.
+    /// All other inputs stay queued, so that no entry is committed before the leader has begun to write it.
+    async fn hear_quorum(&mut self, since: Duration) -> Result<(), NodeError> {
+        let (begin, tick) = (Instant::now(), self.config.tick);
+        while let Some((term, at)) = self.member.confirmation()
+            && at < since
+            && self.mailbox.confirmation.receiver_count() > 0
+            && begin.elapsed() < tick
+        {
+            let answers = self.mailbox.take_heartbeat_answers(term);
+            if answers.is_empty() {
+                let _ = timeout(tick.saturating_sub(begin.elapsed()), self.mailbox.woken()).await;
+            }
+            answers.into_iter().try_for_each(|answer| self.take_input(answer))?;
+            self.publish_confirmation();
+        }
         Ok(())
     }
 

@@ -93,6 +93,36 @@ fn a_slow_leader_hands_over_to_a_fast_member_and_no_call_fails() {
 
 #[test]
 #[ignore = "it is slow without optimisation"]
+fn a_renewal_waits_for_at_most_one_slow_sync_of_the_leader() {
+    run_seeds(6, |case| {
+        with_cluster(Plan::quiet(if case.seed % 2 == 1 { 5 } else { 3 }), async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let sync = ms([700, 950, 1180][case.seed as usize % 3]);
+            let renewer = &mut Client::at(cluster, followers[0].number);
+            grant(renewer, 1, 5).await;
+            renew(renewer, 1).await.unwrap();
+            delay_syncs(&[leader], sync);
+            // A new write arrives during each sync. The renewals go on until after the handover.
+            let late_write = async |number: u64| {
+                sleep(ms(300 * number)).await;
+                let writer = Client::at(cluster, leader.number);
+                write(&mut Client { patience: ms(7000), ..writer }).await.unwrap();
+            };
+            let renewals = async {
+                let end = now() + ms(15_000);
+                while now() < end {
+                    let renewed = within(sync + ms(200), "to renew", renew(renewer, 1)).await;
+                    assert_eq!(renewed.unwrap(), 5);
+                    sleep(up_to(ms(400))).await;
+                }
+            };
+            tokio::join!(join_all((0..50).map(late_write)), renewals);
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
 fn a_leader_hears_its_followers_between_two_slow_syncs() {
     run_seeds(SEEDS, |_| {
         with_cluster(Plan::quiet(3), async |cluster| {
