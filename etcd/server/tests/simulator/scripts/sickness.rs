@@ -97,7 +97,7 @@ fn a_renewal_waits_for_at_most_one_slow_sync_of_the_leader() {
     run_seeds(6, |case| {
         with_cluster(Plan::quiet(if case.seed % 2 == 1 { 5 } else { 3 }), async |cluster| {
             let (leader, followers) = roles(cluster);
-            let sync = ms([700, 950, 1180][case.seed as usize % 3]);
+            let sync = ms([700, 950, 1180][usize::try_from(case.seed % 3).unwrap()]);
             let renewer = &mut Client::at(cluster, followers[0].number);
             grant(renewer, 1, 5).await;
             renew(renewer, 1).await.unwrap();
