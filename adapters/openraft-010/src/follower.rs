@@ -64,8 +64,10 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Follower<C, S> {
         }
     }
 
-    /// Passes an append to openraft, on the input stream for the leader's current call.
-    /// If the leader has started a new call, a new stream replaces the old one.
+    /// Passes an append from the leader to openraft.
+    ///
+    /// The leader sends many appends in one long RPC, and openraft reads them from one stream.
+    /// When the leader starts a new RPC, this follower replaces that stream.
     fn append(self: &Arc<Self>, caller: Caller, mut request: AppendEntriesRequest<C>) {
         let mut streams = self.streams();
         if let Some((_, stream)) = streams.get(&caller.peer).filter(|(known, _)| *known == caller) {

@@ -113,7 +113,7 @@ impl<C: RaftTypes<Responder = OneshotResponder<C>>> Local<Nine<C>, C::R> for Own
 
     fn last_log_id(&self) -> BoxFuture<'_, Option<LogId<C::NodeId>>> {
         Box::pin(async move {
-            // The result is not needed. openraft updates its metrics before it answers a call, so the next line reads current values.
+            // This call only makes openraft refresh its metrics. It does so before it answers any call.
             self.raft.is_initialized().await.ok()?;
             self.raft.data_metrics().borrow().last_log.clone()
         })

@@ -28,7 +28,7 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Own<C, S> {
 
 fn not_written<C: RaftTypes>(error: ClientWriteError<C>) -> NotWritten {
     match error {
-        // This error means that the entry never reached the log. For an entry that did, openraft returns `LogEntryDiscarded`.
+        // The entry never reached the log. If openraft appends an entry and then drops it, the error is `LogEntryDiscarded`.
         ClientWriteError::ForwardToLeader(error) => NotWritten::Refused(error.to_string()),
         error => NotWritten::Unknown(error.to_string()),
     }
@@ -97,7 +97,7 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Local<Ten<C>, C::R> for Own<C, S> {
 
     fn last_log_id(&self) -> BoxFuture<'_, Option<LogIdOf<C>>> {
         Box::pin(async move {
-            // The result is not needed. openraft updates its metrics before it answers a call, so the next line reads current values.
+            // This call only makes openraft refresh its metrics. It does so before it answers any call.
             self.0.is_initialized().await.ok()?;
             self.0.data_metrics().borrow_watched().last_log.clone()
         })

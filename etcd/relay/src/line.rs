@@ -50,7 +50,7 @@ pub struct Line {
     pub bits_per_s: Option<u64>,
     /// If this is set, the relays split and join the writes at random places, using this seed.
     pub chopping_seed: Option<u64>,
-    /// Whether a relay waits for the head of a connection's first HTTP request before it connects to the member.
+    /// If true, a relay reads the headers of the first HTTP request before it connects to the member.
     pub reads_heads: bool,
 }
 

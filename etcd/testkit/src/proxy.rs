@@ -24,7 +24,7 @@ impl Proxy {
 
     /// Closes each connection that requests a stream, so that members send their messages as requests.
     ///
-    /// If [`silence`](Self::silence) has stopped the relay, the relay forwards bytes again.
+    /// After [`silence`](Self::silence), this call also makes the relay forward bytes again.
     pub fn refuse_streams(&self, refuses: bool) {
         self.set([if refuses { Passage::Cut } else { Passage::Open }, Passage::Open]);
     }
@@ -36,7 +36,7 @@ impl Proxy {
 
     /// Closes all connections that have sent a request, and drops their bytes in flight.
     ///
-    /// If [`silence`](Self::silence) has stopped the relay, the relay forwards bytes again.
+    /// After [`silence`](Self::silence), this call also makes the relay forward bytes again.
     pub fn cut(&self) {
         let passages = self.passages.get();
         self.set([Passage::Cut; 2]);

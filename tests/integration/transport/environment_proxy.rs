@@ -260,7 +260,8 @@ async fn a_call_goes_directly_if_the_proxy_refuses_tunnels() {
 async fn a_stream_through_the_proxy_is_replaced_only_once_it_is_silent() {
     let site = Site::new(Mode::Forwards);
     let [one, two] = site.pair(None).await;
-    // Open streams still pass. The refused tunnel makes member 1 choose the direct way.
+    // The proxy keeps forwarding the open streams, but refuses the connection for the call.
+    // So member 1 switches to direct connections.
     site.proxy.set(Mode::PassesNoStreams);
     echo(&two);
     call(&one, "echo", body(9)).await.unwrap().unwrap();

@@ -351,7 +351,7 @@ impl<S: StateMachine> Mailbox<S> {
             && queues.inputs.is_empty()
     }
 
-    /// Takes the answers to the heartbeats of `term`, and leaves all else for [`swap`](Self::swap).
+    /// Takes the answers to the heartbeats of `term`. All other inputs stay in the queue.
     pub(super) fn take_heartbeat_answers(&self, term: u64) -> Vec<Input<S>> {
         self.is_woken.store(false, Ordering::Release);
         let is_answer = |input: &mut Input<S>| {

@@ -119,7 +119,9 @@ struct NodeLoop<S: StateMachine> {
     /// The commit index and the log's last index, as the loop has last published them.
     published_ends: (u64, u64),
     published_confirmation: Option<(u64, Duration)>,
-    /// When the last turn ended, if it took over a quarter of an election timeout.
+    /// The time at which the loop finished its last turn. `None` unless that turn was slow.
+    ///
+    /// A turn includes a sync of the log. It is slow if it takes over a quarter of an election timeout.
     slow_turn_end: Option<Duration>,
     /// The ticks since the cluster removed this member.
     removed_ticks: u32,
@@ -289,10 +291,12 @@ impl<S: StateMachine> NodeLoop<S> {
         Ok(())
     }
 
-    /// Delays a leader's sync by at most a tick, until a quorum has answered heartbeats that left after `since`.
+    /// Waits until a quorum has answered heartbeats that were sent after `since`.
     ///
-    /// Otherwise the leader would read the answers only after the sync. With slow syncs, each confirmation would
-    /// then be too old when it arrives. The leader waits only if a caller needs a confirmation.
+    /// The leader renews leases only if a quorum has answered recent heartbeats. It cannot read answers during a sync
+    /// of its log. After a slow sync, the answers are too old. So the leader reads them before it starts the sync.
+    ///
+    /// The leader waits only if a lease renewal is waiting, and for at most one tick.
     /// All other inputs stay queued, so that no entry is committed before the leader has begun to write it.
     async fn hear_quorum(&mut self, since: Duration) -> Result<(), NodeError> {
         let (begin, tick) = (Instant::now(), self.config.tick);

@@ -30,7 +30,7 @@ const HEAD_START: Duration = Duration::from_millis(250);
 
 /// How long an open connection may be silent after the member has switched between the proxy and direct dials.
 ///
-/// A peer that wakes from a stall answers the direct probe and a stream through the proxy at the same time.
+/// A stalled peer can cause such a switch. When the peer continues, it may still write to a stream through the proxy.
 /// Closing that stream at once would lose the messages that the peer has just written to it.
 const SILENCE_MAX: Duration = Duration::from_millis(500);
 
@@ -202,9 +202,11 @@ impl Way {
         self.route.state.borrow().chosen != Some(self.kind)
     }
 
-    /// Resolves once the other way is chosen, and the connection has then been silent for [`SILENCE_MAX`].
+    /// Waits until the caller should replace its connection.
     ///
-    /// `read_bytes` returns how much the connection has received.
+    /// First the member must switch from the proxy to direct connections, or back.
+    /// Then the old connection must receive nothing for [`SILENCE_MAX`].
+    /// `read_bytes` returns the total number of bytes that the old connection has received.
     pub(crate) async fn outdated_and_silent(&self, read_bytes: impl Fn() -> u64) {
         loop {
             self.route.until(|state| state.chosen != Some(self.kind)).await;

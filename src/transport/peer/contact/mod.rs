@@ -565,7 +565,7 @@ impl Contact {
 
     /// Whether a wrong setting makes this member's dials fail, while the peer still looks reachable.
     ///
-    /// The peer looks reachable if its own dials succeed, because it then opens the streams in both directions.
+    /// A peer that can connect to this member opens the streams for both directions. Messages then flow despite the wrong setting.
     #[cfg(feature = "prometheus")]
     pub(crate) fn hides_wrong_setting(&self) -> bool {
         let only_peer_dials = self.count(Role::Dialed) == 0 && self.count(Role::Pushed) > 0;
