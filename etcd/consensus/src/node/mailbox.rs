@@ -183,7 +183,7 @@ pub(super) struct Mailbox<S: StateMachine> {
     queues: Mutex<Queues<S>>,
     /// The size of the received messages that wait for the loop.
     received_bytes: AtomicUsize,
-    /// Whether the loop was woken and has not taken the queues since.
+    /// Whether the loop was woken and has not looked at the queues since.
     is_woken: AtomicBool,
     notify: Notify,
     /// `Some` once the member has ended, with the error if there was one.
@@ -317,7 +317,7 @@ impl<S: StateMachine> Mailbox<S> {
     }
 
     /// Returns `Ready` if another message may be received. Otherwise wakes the reader once the loop
-    /// has taken the queues. The loop never waits for a stream, so the reader does not wait long.
+    /// has taken the queues. The loop waits for a stream for at most a tick, so the reader does not wait long.
     pub(super) fn poll_ready(&self, cx: &Context<'_>) -> Poll<()> {
         let is_ready = || self.received_bytes.load(Ordering::Relaxed) < RECEIVED_BYTES_MAX;
         if is_ready() {
@@ -331,7 +331,7 @@ impl<S: StateMachine> Mailbox<S> {
         Poll::Pending
     }
 
-    /// Wakes the loop, unless it was already woken since it last took the queues.
+    /// Wakes the loop, unless it was already woken since it last looked at the queues.
     pub(super) fn wake(&self) {
         if !self.is_woken.swap(true, Ordering::AcqRel) {
             self.notify.notify_one();
@@ -353,6 +353,7 @@ impl<S: StateMachine> Mailbox<S> {
 
     /// Takes the answers to the heartbeats of `term`. All other inputs stay in the queue.
     pub(super) fn take_heartbeat_answers(&self, term: u64) -> Vec<Input<S>> {
+        // The next answer must wake the loop again.
         self.is_woken.store(false, Ordering::Release);
         let is_answer = |input: &mut Input<S>| {
             matches!(input, Input::Message { message, .. }
@@ -476,6 +477,26 @@ mod tests {
         mailbox.swap(&mut Queues::default(), 0);
         assert!(woken.0.load(Ordering::Relaxed));
         assert!(mailbox.poll_ready(&cx).is_ready());
+    }
+
+    #[test]
+    fn only_answers_to_heartbeats_of_the_term_overtake_other_inputs() {
+        let mailbox = mailbox();
+        let (answer, ack) = (MessageType::HEARTBEAT_RESP, MessageType::APP_RESP);
+        let queued = [(ack, 2), (answer, 2), (answer, 3), (answer, 1), (answer, 2), (ack, 2)];
+        for (index, (message_type, term)) in (0..).zip(queued) {
+            let message = Message { message_type, term, index, ..Message::default() };
+            mailbox.add_input(Input::Message { message, received_ns: 0 });
+        }
+        let indexes = |inputs: &[Input<Tally>]| -> Vec<u64> {
+            let index = |input: &Input<Tally>| match input {
+                Input::Message { message, .. } => message.index,
+                _ => unreachable!("the test queues only messages"),
+            };
+            inputs.iter().map(index).collect()
+        };
+        assert_eq!(indexes(&mailbox.take_heartbeat_answers(2)), [1, 4]);
+        assert_eq!(indexes(&mailbox.queues().inputs), [0, 2, 3, 5]);
     }
 
     #[test]

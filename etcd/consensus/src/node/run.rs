@@ -193,9 +193,10 @@ impl<S: StateMachine> NodeLoop<S> {
             }
             if self.member.has_work() {
                 let begin = Instant::now();
-                self.make_turn().await?;
+                let waited = self.make_turn().await?;
                 let took = begin.elapsed();
-                let was_slow = took > self.config.election_timeout() / 4;
+                // If the wait counted, each wait could cause the next one.
+                let was_slow = took.saturating_sub(waited) > self.config.election_timeout() / 4;
                 self.slow_turn_end = was_slow.then(|| self.late_timer.now());
                 // Clients that got an answer can make their next request now. Then the next append
                 // carries both the new entries and the commit index.
@@ -261,8 +262,8 @@ impl<S: StateMachine> NodeLoop<S> {
         }
     }
 
-    /// Makes one turn. See [`Member`].
-    async fn make_turn(&mut self) -> Result<(), NodeError> {
+    /// Makes one turn. See [`Member`]. Returns how long it has waited for a quorum.
+    async fn make_turn(&mut self) -> Result<Duration, NodeError> {
         let (transport, mailbox) = (self.transport.clone(), self.mailbox.clone());
         let mut snapshots = Vec::new();
         let send = &mut |message: &Message| match message.message_type == MessageType::SNAP {
@@ -276,9 +277,10 @@ impl<S: StateMachine> NodeLoop<S> {
         self.handle_updates();
         // Let the stream writers run before the fsync blocks this thread.
         yield_once().await;
-        if let Some(since) = self.slow_turn_end {
-            self.hear_quorum(since).await?;
-        }
+        let waited = match self.slow_turn_end {
+            Some(since) => self.hear_quorum(since).await?,
+            None => Duration::ZERO,
+        };
         catch_panic(|| {
             self.member.persist(send)?;
             self.publish_log_ends();
@@ -288,17 +290,17 @@ impl<S: StateMachine> NodeLoop<S> {
         self.handle_updates();
         self.mailbox.syncs.store(self.member.syncs(), Ordering::Relaxed);
         self.publish_status();
-        Ok(())
+        Ok(waited)
     }
 
-    /// Waits until a quorum has answered heartbeats that were sent after `since`.
+    /// Waits until a quorum has answered heartbeats that were sent after `since`. Returns how long that took.
     ///
     /// The leader renews leases only if a quorum has answered recent heartbeats. It cannot read answers during a sync
     /// of its log. After a slow sync, the answers are too old. So the leader reads them before it starts the sync.
     ///
-    /// The leader waits only if a lease renewal is waiting, and for at most one tick.
+    /// The leader waits for at most one tick, and only if a caller needs the confirmation: a renewal, or a check that it still leads.
     /// All other inputs stay queued, so that no entry is committed before the leader has begun to write it.
-    async fn hear_quorum(&mut self, since: Duration) -> Result<(), NodeError> {
+    async fn hear_quorum(&mut self, since: Duration) -> Result<Duration, NodeError> {
         let (begin, tick) = (Instant::now(), self.config.tick);
         while let Some((term, at)) = self.member.confirmation()
             && at < since
@@ -312,7 +314,7 @@ impl<S: StateMachine> NodeLoop<S> {
             answers.into_iter().try_for_each(|answer| self.take_input(answer))?;
             self.publish_confirmation();
         }
-        Ok(())
+        Ok(begin.elapsed())
     }
 
     /// Answers clients, and updates the peers of the transport.
