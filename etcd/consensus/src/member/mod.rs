@@ -86,7 +86,8 @@ pub type SendTo<'a> = dyn FnMut(&Message) + 'a;
 ///
 /// A turn is due while [`has_work`](Self::has_work) returns true. It handles all inputs since the
 /// last turn with one fsync. `begin_turn` and `persist` are separate, so that messages travel while
-/// the disk writes. Between them, a leader may receive answers to its heartbeats, which commit nothing.
+/// the disk writes. Between these two calls, a leader may receive heartbeat answers.
+/// That is safe, because a heartbeat answer commits no entry.
 ///
 /// Only [`persist`](Self::persist) and [`open`](Self::open) block on the disk. After an error the
 /// member must not be used any more.

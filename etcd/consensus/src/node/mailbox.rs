@@ -183,7 +183,7 @@ pub(super) struct Mailbox<S: StateMachine> {
     queues: Mutex<Queues<S>>,
     /// The size of the received messages that wait for the loop.
     received_bytes: AtomicUsize,
-    /// Whether the loop was woken and has not looked at the queues since.
+    /// Whether a wake-up of the raft loop is pending. The loop clears this flag when it reads the queues.
     is_woken: AtomicBool,
     notify: Notify,
     /// `Some` once the member has ended, with the error if there was one.
@@ -317,7 +317,9 @@ impl<S: StateMachine> Mailbox<S> {
     }
 
     /// Returns `Ready` if another message may be received. Otherwise wakes the reader once the loop
-    /// has taken the queues. The loop waits for a stream for at most a tick, so the reader does not wait long.
+    /// has taken the queues.
+    ///
+    /// This cannot deadlock, because the raft loop waits at most one tick for messages from peers.
     pub(super) fn poll_ready(&self, cx: &Context<'_>) -> Poll<()> {
         let is_ready = || self.received_bytes.load(Ordering::Relaxed) < RECEIVED_BYTES_MAX;
         if is_ready() {
@@ -331,7 +333,7 @@ impl<S: StateMachine> Mailbox<S> {
         Poll::Pending
     }
 
-    /// Wakes the loop, unless it was already woken since it last looked at the queues.
+    /// Wakes the raft loop, unless a wake-up is already pending.
     pub(super) fn wake(&self) {
         if !self.is_woken.swap(true, Ordering::AcqRel) {
             self.notify.notify_one();
@@ -353,7 +355,7 @@ impl<S: StateMachine> Mailbox<S> {
 
     /// Takes the answers to the heartbeats of `term`. All other inputs stay in the queue.
     pub(super) fn take_heartbeat_answers(&self, term: u64) -> Vec<Input<S>> {
-        // The next answer must wake the loop again.
+        // Clear the flag, so that the next heartbeat answer wakes the raft loop.
         self.is_woken.store(false, Ordering::Release);
         let is_answer = |input: &mut Input<S>| {
             matches!(input, Input::Message { message, .. }

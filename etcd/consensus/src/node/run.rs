@@ -195,7 +195,8 @@ impl<S: StateMachine> NodeLoop<S> {
                 let begin = Instant::now();
                 let waited = self.make_turn().await?;
                 let took = begin.elapsed();
-                // If the wait counted, each wait could cause the next one.
+                // After a slow turn, the leader waits for a quorum in the next turn.
+                // That waiting time must not make the next turn count as slow too.
                 let was_slow = took.saturating_sub(waited) > self.config.election_timeout() / 4;
                 self.slow_turn_end = was_slow.then(|| self.late_timer.now());
                 // Clients that got an answer can make their next request now. Then the next append
@@ -262,7 +263,9 @@ impl<S: StateMachine> NodeLoop<S> {
         }
     }
 
-    /// Makes one turn. See [`Member`]. Returns how long it has waited for a quorum.
+    /// Makes one turn. See [`Member`].
+    ///
+    /// Returns the time that the leader spent waiting for a quorum.
     async fn make_turn(&mut self) -> Result<Duration, NodeError> {
         let (transport, mailbox) = (self.transport.clone(), self.mailbox.clone());
         let mut snapshots = Vec::new();
@@ -293,12 +296,14 @@ impl<S: StateMachine> NodeLoop<S> {
         Ok(waited)
     }
 
-    /// Waits until a quorum has answered heartbeats that were sent after `since`. Returns how long that took.
+    /// Waits until a quorum has answered heartbeats that were sent after `since`.
+    ///
+    /// Returns the time spent waiting.
     ///
     /// The leader renews leases only if a quorum has answered recent heartbeats. It cannot read answers during a sync
     /// of its log. After a slow sync, the answers are too old. So the leader reads them before it starts the sync.
     ///
-    /// The leader waits for at most one tick, and only if a caller needs the confirmation: a renewal, or a check that it still leads.
+    /// The leader waits only if a lease renewal or a leadership check is pending. It waits for at most one tick.
     /// All other inputs stay queued, so that no entry is committed before the leader has begun to write it.
     async fn hear_quorum(&mut self, since: Duration) -> Result<Duration, NodeError> {
         let (begin, tick) = (Instant::now(), self.config.tick);

@@ -100,7 +100,8 @@ fn a_renewal_waits_for_at_most_one_slow_sync_of_the_leader() {
             let sync = ms([700, 950, 1180][usize::try_from(case.seed % 3).unwrap()]);
             let renewer = &mut Client::at(cluster, followers[0].number);
             grant(renewer, 1, 5).await;
-            // The first renewal on a follower's connection may wait for more syncs. So it comes before the fault.
+            // The first renewal that a follower forwards may wait for several syncs of the leader.
+            // So the test renews once before it slows down the leader's disk.
             renew(renewer, 1).await.unwrap();
             delay_syncs(&[leader], sync);
             // A new write arrives during each sync.
