@@ -36,7 +36,7 @@ pub async fn run(dir: &Path, member: &Member, snapshot_every: u64) -> Result<(),
     let id = member.id;
     let host = api::bind(dir, id, &member.address)?;
     let store = Store::open(dir.join(format!("node-{id}.redb"))).await?;
-    let network = host.network_with(GroupId(0), Serde::STRICT);
+    let network = host.network_with(GroupId(0), Serde);
     let raft = Raft::new(id, config, network.clone(), store.clone(), store.clone()).await?;
     network.serve(&raft);
     let forwarder = network.forwarder(&raft, Serde);

@@ -18,7 +18,7 @@ pub async fn main() -> Result<(), BoxError> {
     let mut tls = TlsConfig::new("node.pem", "node.key");
     tls.ca = Some("ca.pem".into());
     let host = Host::bind(HostConfig::new(&id, ClusterId(7)).tls(Tls::new(tls)?), address)?;
-    let network = host.network_with(GroupId(0), Serde::STRICT);
+    let network = host.network_with(GroupId(0), Serde);
     let config = Default::default();
     let raft = Raft::new(id, config, network.clone(), store.clone(), store.clone()).await?;
     network.serve(&raft);

@@ -70,7 +70,7 @@
 //!
 //! # Upgrades
 //!
-//! With a [`Strict`] format, a node refuses a command whose field or variant it lacks, and waits for its upgrade. It
+//! A node refuses a command whose field or variant it lacks, and waits for its upgrade. It
 //! starts no election. The node and its leader log the cause with `tracing`.
 //!
 //! # Addresses
@@ -120,7 +120,7 @@ pub use raftwire_openraft_core::Postcard;
 #[cfg(feature = "serde")]
 pub use raftwire_openraft_core::Serde;
 pub use raftwire_openraft_core::{
-    BoxError, Error, ErrorKind, Format, HostConfig, Method, Packing, Prost, Raw, Strict, member_of,
+    BoxError, Error, ErrorKind, Format, HostConfig, Method, Packing, Prost, Raw, member_of,
     raise_glibc_thresholds,
 };
 pub use types::{NodeAddress, Payload, SnapshotData, member_id};

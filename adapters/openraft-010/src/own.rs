@@ -16,11 +16,11 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The network sends such a value whole, so it may have any fields. The payload within an entry of your own does not need this trait.
 ///
 /// ```
-/// use raftwire_openraft_010::{OwnType, Prost, Strict};
+/// use raftwire_openraft_010::{OwnType, Prost};
 ///
 /// # #[derive(prost::Message)] struct Entry {}
 /// impl OwnType for Entry {
-///     type Format = Strict<Prost>;
+///     type Format = Prost;
 /// }
 /// ```
 ///

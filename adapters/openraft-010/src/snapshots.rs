@@ -52,7 +52,7 @@ impl<C: RaftTypes> Network<C, Bytes> {
         Network::with(self.link(), Snapshots::new(send, receive))
     }
 
-    /// Sends the data of snapshots in a [`Format`], such as a struct with `Serde::STRICT`.
+    /// Sends the data of snapshots in a [`Format`], such as a struct with `Serde`.
     ///
     /// Call this directly on the host's new network. Both nodes hold the whole snapshot in memory, so set
     /// [`database_bytes_max`](raftwire::transport::SnapshotLimits::database_bytes_max).

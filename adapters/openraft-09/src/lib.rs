@@ -15,7 +15,7 @@
 //!
 //! # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let host = Host::listen(1, ClusterId(7), "127.0.0.1:0")?;
-//! let network = host.network_with(GroupId(0), Serde::STRICT);
+//! let network = host.network_with(GroupId(0), Serde);
 //! // `Store` is your `RaftStateMachine`.
 //! let raft = Raft::<Types>::new(1, Default::default(), network.clone(), MemoryLog::new(), Store::default()).await?;
 //! network.serve(&raft);
@@ -61,7 +61,7 @@
 //!
 //! # Upgrades
 //!
-//! With a [`Strict`] format, a node refuses a command whose field or variant it lacks, and waits for its upgrade. It
+//! A node refuses a command whose field or variant it lacks, and waits for its upgrade. It
 //! starts no election. The node and its leader log the cause with `tracing`.
 //!
 //! # Addresses
@@ -122,7 +122,7 @@ pub use raftwire_openraft_core::Postcard;
 #[cfg(feature = "serde")]
 pub use raftwire_openraft_core::Serde;
 pub use raftwire_openraft_core::{
-    BoxError, Error, ErrorKind, Format, HostConfig, Method, Packing, Prost, Raw, Strict, member_of,
+    BoxError, Error, ErrorKind, Format, HostConfig, Method, Packing, Prost, Raw, member_of,
     raise_glibc_thresholds,
 };
 pub use snapshots::{Chunks, Full, Snapshots};

@@ -60,7 +60,7 @@ pub use error::{Error, ErrorKind};
 pub use format::Postcard;
 #[cfg(feature = "serde")]
 pub use format::Serde;
-pub use format::{BoxError, Format, Prost, Raw, Strict};
+pub use format::{BoxError, Format, Prost, Raw};
 pub use forwarder::Packing;
 pub use host::config::HostConfig;
 pub use host::method::Method;

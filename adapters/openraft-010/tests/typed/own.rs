@@ -12,7 +12,7 @@ use openraft::raft::AppendEntriesRequest;
 use openraft::vote::{LeaderIdCompare, RaftLeaderId, RaftVote};
 use openraft::{BasicNode, LogId, Raft, RaftNetworkFactory};
 use raftwire_openraft_010::{
-    BoxError, Format, GroupId, Host, MemoryLog, OwnType, Prost, RaftTypes, Serde, Strict,
+    BoxError, Format, GroupId, Host, MemoryLog, OwnType, Prost, RaftTypes, Serde,
 };
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
@@ -132,7 +132,7 @@ struct Payload {
 }
 
 impl OwnType for Payload {
-    type Format = Strict<Prost>;
+    type Format = Prost;
 }
 
 impl RaftPayload for Payload {
@@ -170,7 +170,7 @@ struct Members {
 }
 
 impl OwnType for Members {
-    type Format = Strict<Serde>;
+    type Format = Serde;
 }
 
 impl From<BTreeMap<u64, BasicNode>> for Members {

@@ -2,8 +2,10 @@
 
 #[cfg(feature = "postcard")]
 mod postcard;
+mod protobuf;
 mod spares;
-mod strict;
+#[cfg(feature = "serde")]
+mod stored;
 #[cfg(feature = "serde")]
 mod tagged;
 
@@ -11,9 +13,9 @@ mod tagged;
 pub use self::postcard::Postcard;
 use crate::error::{Error, ErrorKind};
 use bytes::{Bytes, BytesMut};
+pub use protobuf::Prost;
 pub(crate) use spares::{CommandEncoder, SPARES};
 use std::fmt;
-pub use strict::Strict;
 #[cfg(feature = "__fuzzing")]
 pub use tagged::fuzzing::TARGETS;
 
@@ -211,25 +213,6 @@ raw!(
     |value| value.to_string().into(), |bytes| str::from_utf8(&bytes)?.parse()?
 );
 
-/// The format of every message of prost 0.14: protobuf.
-///
-/// It drops a field that it does not know. For commands, take [`Prost::STRICT`].
-#[derive(Clone, Copy, Debug)]
-pub struct Prost;
-
-impl<T: prost::Message + Default> Format<T> for Prost {
-    const WRITE: Option<Write<T>> = Some(|value, out| Ok(value.encode(out)?));
-
-    fn encode(value: &T) -> Result<Bytes, BoxError> {
-        Ok(value.encode_to_vec().into())
-    }
-
-    fn decode(bytes: Bytes) -> Result<T, BoxError> {
-        // From a slice, fields of type `Bytes` are copied. So a small field does not keep its whole command alive.
-        Ok(T::decode(&bytes[..])?)
-    }
-}
-
 /// The format of every type with serde's `Serialize` and `Deserialize`. It needs the feature `serde`.
 ///
 /// The format is binary, and has the names of fields and variants as JSON does. It carries a type that is made for `serde_json`.
@@ -239,7 +222,8 @@ impl<T: prost::Message + Default> Format<T> for Prost {
 /// Some values change in every format, such as an untagged variant that an earlier variant also accepts. `Forwarder::write` and
 /// `Network::check` refuse such a command. `encode` does not.
 ///
-/// It drops a field that it does not know. For commands, take [`Serde::STRICT`].
+/// It refuses a field or a variant that the type does not know. A field that the type reads is known, also if it has an `alias` or
+/// `skip_serializing_if`. The exception is such a field in a flattened `Option`, if the struct writes no other field.
 #[cfg(feature = "serde")]
 #[derive(Clone, Copy, Debug)]
 pub struct Serde;
@@ -254,7 +238,7 @@ impl<T: serde::Serialize + serde::de::DeserializeOwned> Format<T> for Serde {
     }
 
     fn decode(bytes: Bytes) -> Result<T, BoxError> {
-        Ok(tagged::decode(&bytes)?)
+        Ok(tagged::decode(&bytes, tagged::DEPTH_MAX)?)
     }
 }
 
@@ -278,9 +262,7 @@ mod tests {
     fn values_that_share_a_buffer_keep_their_bytes() {
         let values = (0..300).map(|count| "raftwire".repeat(count * count % 700));
         let values: Vec<String> = values.collect();
-        for coder in
-            [Coder::of::<Strict<Serde>>(), Coder::of::<Strict<Prost>>(), Coder::of::<Raw>()]
-        {
+        for coder in [Coder::of::<Serde>(), Coder::of::<Prost>(), Coder::of::<Raw>()] {
             let mut encoder = SPARES.encoder(coder);
             let shared: Vec<_> = values.iter().map(|it| encoder.encode(it).unwrap()).collect();
             assert!(values.iter().map(|it| (coder.encode)(it).unwrap()).eq(shared));

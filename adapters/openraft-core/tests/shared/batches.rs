@@ -50,7 +50,7 @@ async fn three(format: impl Format<Command> + Copy) -> (Links, Vec<Node>) {
 
 #[tokio::test(start_paused = true)]
 async fn each_write_gets_its_own_response_and_only_packing_saves_entries() {
-    let (_links, nodes) = three(Serde::STRICT).await;
+    let (_links, nodes) = three(Serde).await;
     for (packing, entries) in [(None, 100), (Some(PACKING), 2), (None, 100)] {
         nodes[0].forwarder.set_packing(packing);
         for node in &nodes[..2] {

@@ -3,7 +3,7 @@
 use super::cluster::Node;
 use super::lines::Lines;
 use super::simulated::{MS, cluster};
-use crate::adapter::{BoxError, ErrorKind, Format, Serde, Strict};
+use crate::adapter::{BoxError, ErrorKind, Format, Serde};
 use crate::store::{Command, Store};
 use bytes::Bytes;
 use raftwire_testkit::links::Links;
@@ -25,7 +25,7 @@ impl Format<Command> for Old {
     }
 
     fn decode(bytes: Bytes) -> Result<Command, BoxError> {
-        Ok(match Strict::<Serde>::decode(bytes)? {
+        Ok(match Serde::decode(bytes)? {
             OldCommand::Put { key, value } => Command::Put { key, value },
             OldCommand::Append {} => Command::Append { suffix: None },
         })
@@ -47,12 +47,12 @@ async fn upgrade_with(command: Command, cause: &str) {
     Lines::collect();
     let mut nodes = cluster(&Links::new(1000, MS), 3, Old).await;
     nodes[0].put("color", "blue").await;
-    nodes[1].restart(Serde::STRICT, Store::default()).await;
+    nodes[1].restart(Serde, Store::default()).await;
     let error = nodes[1].forwarder.write(command.clone()).await.unwrap_err();
     assert!(error.to_string().contains(cause) && !error.may_have_run(), "{error}");
     assert_eq!(error.kind(), ErrorKind::Invalid);
 
-    nodes[0].restart(Serde::STRICT, Store::default()).await;
+    nodes[0].restart(Serde, Store::default()).await;
     nodes[1].forwarder.write(Command::Append { suffix: None }).await.unwrap();
     for node in &nodes {
         assert_eq!(node.get("color").await.unwrap(), "blue!");
@@ -78,7 +78,7 @@ async fn upgrade_with(command: Command, cause: &str) {
     nodes[2].raft.runtime_config().elect(true);
     keeps_its_leader(&nodes, term).await;
 
-    nodes[2].restart(Serde::STRICT, Store::default()).await;
+    nodes[2].restart(Serde, Store::default()).await;
     for node in &nodes {
         node.forwarder.ensure_linearizable().await.unwrap();
         assert_eq!(node.pairs(), nodes[0].pairs());

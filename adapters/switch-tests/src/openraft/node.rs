@@ -38,7 +38,7 @@ async fn during(options: &Options, store: Store, secret: &str) -> Result<(), Box
     let settings = HostConfig::new(&id, cluster).address(address).secret(Secret::new(secret));
     let host = Host::unbound(settings)?;
     let incoming = host.transport().share(listener)?;
-    let network = host.network_with(GroupId(0), Serde::STRICT);
+    let network = host.network_with(GroupId(0), Serde);
     let both = network.with_old(old_network);
     let raft = Raft::new(id, config(), both, store.clone(), store.clone()).await?;
     network.serve(&raft);

@@ -67,7 +67,7 @@ async fn step_1(
 ) -> Result<Service> {
     let settings = HostConfig::new(&id, ClusterId(7));
     let host = Host::bind(settings, &options.raft_addresses[&id])?;
-    let network = host.network_with(GroupId(0), Serde::STRICT);
+    let network = host.network_with(GroupId(0), Serde);
     let raft = Raft::new(id, config(), network.clone(), store.clone(), store.clone()).await?;
     network.serve(&raft);
     let forwarder = network.forwarder(&raft, Serde);
@@ -86,7 +86,7 @@ async fn step_2(
     let settings = HostConfig::new(&id, ClusterId(7)).address(&options.addresses[&id]);
     let host = Host::unbound(settings)?;
     let incoming = host.transport().share(listener)?;
-    let network = host.network_with(GroupId(0), Serde::STRICT);
+    let network = host.network_with(GroupId(0), Serde);
     let raft = Raft::new(id, config(), network.clone(), store.clone(), store.clone()).await?;
     network.serve(&raft);
     let forwarder = network.forwarder(&raft, Serde);
@@ -107,7 +107,7 @@ async fn step_3(
         .secret(Secret::new(options.secret()?));
     let host = Host::unbound(settings)?;
     let incoming = host.transport().share(listener)?;
-    let network = host.network_with(GroupId(0), Serde::STRICT);
+    let network = host.network_with(GroupId(0), Serde);
     let raft = Raft::new(id, config(), network.clone(), store.clone(), store.clone()).await?;
     network.serve(&raft);
     let forwarder = network.forwarder(&raft, Serde);
@@ -128,7 +128,7 @@ async fn step_4(
         .secret(Secret::new(options.secret()?));
     let host = Host::unbound(settings)?;
     let incoming = host.transport().share(listener)?;
-    let network = host.network_with(GroupId(0), Serde::STRICT);
+    let network = host.network_with(GroupId(0), Serde);
     let both = network.with_old(OldNetwork);
     let raft = Raft::new(id, config(), both, store.clone(), store.clone()).await?;
     network.serve(&raft);

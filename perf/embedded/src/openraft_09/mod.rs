@@ -81,10 +81,8 @@ pub(super) async fn start(
         let host = Host::start(host_settings(member_of(&id), url)?, listener)?;
         let network = match network {
             Network::Postcard => host.network_with(GroupId(0), Postcard),
-            Network::Pipelined => {
-                host.network_with(GroupId(0), Serde::STRICT).with_pipelined_notices()
-            }
-            _ => host.network_with(GroupId(0), Serde::STRICT),
+            Network::Pipelined => host.network_with(GroupId(0), Serde).with_pipelined_notices(),
+            _ => host.network_with(GroupId(0), Serde),
         };
         let raft = Raft::new(id, config, network.clone(), log, machine).await?;
         network.serve(&raft);

@@ -39,10 +39,6 @@ pub(in crate::format) fn encode_to(value: &impl Serialize, out: &mut BytesMut) -
     write_to(value, out, DEPTH_MAX).map(drop)
 }
 
-pub(in crate::format) fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T> {
-    Ok(choose(unmarked(bytes), DEPTH_MAX)?.reading.value)
-}
-
 /// Appends the encoding of `value` for the leader, and returns the value decoded from it.
 ///
 /// Fails if the value would arrive changed.

@@ -3,7 +3,6 @@
 //! The input is a byte that selects a style, followed by the bytes of a [`Command`]. Properties:
 //!
 //! - Nothing panics in any style. The input bounds the memory, and a decoded value has a bounded depth.
-//! - `STRICT` decodes the same value as `Serde`, or fails.
 //! - A decoded value passes the check, and arrives unchanged over the network and from a store.
 //!
 //! An input can also be a recipe for a command. That command must arrive unchanged too, and is then damaged.
@@ -12,7 +11,7 @@ mod session;
 
 use super::read::{RAW_JSON, read_as};
 use super::{DEPTH_MAX, JSON_SCALARS, STORED_DEPTH_MAX, write, write_within};
-use crate::format::{Format, Serde, Strict};
+use crate::format::{Format, Serde};
 use bytes::Bytes;
 use raftwire::fuzzing::{Body, Choices, Env};
 use serde::de::value::MapAccessDeserializer;
@@ -136,19 +135,15 @@ fn decode(input: &[u8], env: &Env) {
     let (style, bytes) = input.split_first().unwrap_or((&0, &[]));
     // `JSON_SCALARS` is the highest flag.
     let style = style % (2 * JSON_SCALARS);
-    let (mut styled, mut lenient, mut strict) = (None, None, None);
+    let (mut styled, mut decoded) = (None, None);
     let peak = (env.peak_of)(&mut || {
         styled = read_as::<Command>(bytes, style, DEPTH_MAX).ok().map(|it| it.value);
-        lenient = Serde::decode(Bytes::copy_from_slice(bytes)).ok();
-        strict = Strict::<Serde>::decode(Bytes::copy_from_slice(bytes)).ok();
+        decoded = Serde::decode(Bytes::copy_from_slice(bytes)).ok();
     });
     // A `serde_json::Value` takes 632 bytes for a map of 4 bytes, and up to five readings exist at a time.
     let peak_max = 1024 * bytes.len() + (16 << 10);
     assert!(peak <= peak_max, "{peak} bytes for {} bytes", bytes.len());
-    if let Some(strict) = &strict {
-        assert_same(lenient.as_ref().expect("`Serde` accepts more than `STRICT`"), strict);
-    }
-    styled.iter().chain(&lenient).for_each(survives_encoding);
+    styled.iter().chain(&decoded).for_each(survives_encoding);
 }
 
 fn survives_encoding(command: &Command) {
@@ -161,7 +156,7 @@ fn survives_encoding(command: &Command) {
     let (for_leader, copy) = super::check(command).expect("check");
     assert_same(&copy, command);
     for bytes in [for_leader, Serde::encode(command).expect("encode")] {
-        assert_same(&Strict::<Serde>::decode(bytes).expect("decode"), command);
+        assert_same(&Serde::decode(bytes).expect("decode"), command);
     }
 }
 

@@ -42,11 +42,11 @@ mod write;
 
 #[cfg(any(test, feature = "__fuzzing"))]
 use choice::check;
-pub(super) use choice::{check_to, decode, encode, encode_to, write_checked};
+pub(super) use choice::{check_to, encode, encode_to, write_checked};
 #[cfg(feature = "postcard")]
 pub(super) use digest::is_same;
 use serde::de::value::Error;
-pub(super) use unknown::read_strictly;
+pub(super) use unknown::decode;
 #[cfg(any(test, feature = "__fuzzing"))]
 use write::write;
 pub(super) use write::write_within;

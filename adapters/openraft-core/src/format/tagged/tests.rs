@@ -18,11 +18,10 @@ pub(super) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
 
 fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: T) {
     let bytes = write(&value).unwrap();
-    assert_eq!(decode::<T>(&bytes).unwrap(), value);
     assert_eq!(super::check(&value).unwrap().1, value);
-    assert_eq!(read_strictly::<T>(&bytes, DEPTH_MAX).unwrap(), value);
+    assert_eq!(decode::<T>(&bytes, DEPTH_MAX).unwrap(), value);
     for cut in 0..bytes.len() {
-        assert!(decode::<T>(&bytes[..cut]).is_err(), "{value:?} cut at {cut}");
+        assert!(decode::<T>(&bytes[..cut], DEPTH_MAX).is_err(), "{value:?} cut at {cut}");
     }
 }
 
@@ -224,16 +223,16 @@ fn a_set_that_is_written_as_bytes_needs_no_style() {
 
 /// Checks that `T` reads `known`, and refuses it with one more field in the map at `path`.
 fn refuses_a_new_field<T: Serialize + DeserializeOwned + Debug>(mut known: Value, path: &str) {
-    read_strictly::<T>(&write(&known).unwrap(), DEPTH_MAX).unwrap();
+    decode::<T>(&write(&known).unwrap(), DEPTH_MAX).unwrap();
     known.pointer_mut(path).unwrap()["ttl"] = json!({"key": 5});
     let bytes = write(&known).unwrap();
-    decode::<T>(&bytes).unwrap();
-    let error = read_strictly::<T>(&bytes, DEPTH_MAX).unwrap_err();
+    read::<T>(&bytes).unwrap();
+    let error = decode::<T>(&bytes, DEPTH_MAX).unwrap_err();
     assert_eq!(error.to_string(), "unknown field `ttl`", "{known}");
 }
 
 #[test]
-fn a_strict_reader_refuses_an_unknown_field_in_each_shape() {
+fn the_reader_refuses_an_unknown_field_in_each_shape() {
     #[derive(Debug, Serialize, Deserialize)]
     struct Put {
         key: String,

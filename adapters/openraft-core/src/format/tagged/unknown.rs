@@ -25,7 +25,7 @@ const PROBED_TIMES: usize = 64;
 const SPARE_BYTES: usize = 1 << 20;
 
 /// Fails if the bytes have a field that `T` does not read.
-pub(in crate::format) fn read_strictly<T: Serialize + DeserializeOwned>(
+pub(in crate::format) fn decode<T: Serialize + DeserializeOwned>(
     bytes: &[u8],
     depth_max: usize,
 ) -> Result<T> {

@@ -3,7 +3,7 @@
 //! The commit b50fa996 writes the bytes in this file. Never change them.
 
 use super::*;
-use crate::format::{Format, Serde, Strict};
+use crate::format::{Format, Serde};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -75,7 +75,6 @@ fn present<'a, D: Deserializer<'a>>(reader: D) -> Result<Option<Option<u32>>, D:
 
 fn assert_reads<T: Serialize + DeserializeOwned + PartialEq + Debug>(bytes: &'static [u8], it: &T) {
     assert_eq!(&<Serde as Format<T>>::decode(bytes.into()).unwrap(), it);
-    assert_eq!(&<Strict<Serde> as Format<T>>::decode(bytes.into()).unwrap(), it);
     assert_eq!(&Serde::load::<T>(bytes).unwrap(), it);
 }
 
@@ -116,11 +115,11 @@ fn the_marked_and_the_styled_bytes_of_release_0_1_6_are_read() {
 }
 
 fn read_json(old: &Value) -> Result<Command> {
-    read_strictly(&write(old)?, DEPTH_MAX)
+    decode(&write(old)?, DEPTH_MAX)
 }
 
 #[test]
-fn a_strict_reader_knows_a_field_that_it_does_not_write() {
+fn the_reader_knows_a_field_that_it_does_not_write() {
     let put = json!({"op": "Put", "value": "a", "ttl": null});
     let delete = json!({"op": "Delete", "tags": [], "retry": {"count": 3}});
     // One probe for each item would exceed the limits.
@@ -132,7 +131,7 @@ fn a_strict_reader_knows_a_field_that_it_does_not_write() {
 }
 
 #[test]
-fn a_strict_reader_refuses_a_lost_field_beside_one_that_it_does_not_write() {
+fn the_reader_refuses_a_lost_field_beside_one_that_it_does_not_write() {
     let refusal = |old: Value| read_json(&old).unwrap_err().to_string();
     for value in [json!(null), json!(0), json!(false), json!([]), json!(5)] {
         let put = json!({"op": "Put", "value": "a", "ttl": null, "weight": value});
@@ -202,7 +201,7 @@ fn a_field_of_one_type_does_not_answer_for_another_type() {
 }
 
 #[test]
-fn a_strict_reader_probes_each_item_of_long_collections() {
+fn the_reader_probes_each_item_of_long_collections() {
     type State = (Vec<Command>, BTreeMap<String, Vec<(u32, Command)>>, Vec<Command>);
     let put = |at: u32| json!({"op": "Put", "value": at.to_string(), "ttl": null});
     let list = Value::from_iter((0..300).map(put));
@@ -278,8 +277,11 @@ fn a_deep_value_is_read_with_and_without_the_mark() {
     for depth in [127, 128, 200] {
         let chain = (0..depth).fold(Link(None), |it, _| Link(Some(Box::new(it))));
         for bytes in [check(&chain).unwrap().0, encode(&chain).unwrap()] {
-            assert_eq!(decode::<Link>(&[&[NEEDS_STYLE], &bytes[..]].concat()).unwrap(), chain);
-            assert_eq!(decode::<Link>(&bytes).unwrap(), chain);
+            assert_eq!(
+                decode::<Link>(&[&[NEEDS_STYLE], &bytes[..]].concat(), DEPTH_MAX).unwrap(),
+                chain
+            );
+            assert_eq!(decode::<Link>(&bytes, DEPTH_MAX).unwrap(), chain);
         }
     }
 }

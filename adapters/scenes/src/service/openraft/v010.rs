@@ -55,7 +55,7 @@ fn network(host: &Host, group: GroupId, read_time: Duration) -> Network<Types, B
         });
         Ok(SnapshotBody::from_async(reader, Some(len)))
     };
-    let network: Network<Types, Bytes> = host.network_with(group, Serde::STRICT);
+    let network: Network<Types, Bytes> = host.network_with(group, Serde);
     network.with_snapshots(send, Bytes::receive)
 }
 

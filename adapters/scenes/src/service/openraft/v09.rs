@@ -47,7 +47,7 @@ fn empty_log() -> Log {
 }
 
 fn network(host: &Host, group: GroupId, _: Duration) -> Network<Types> {
-    host.network_with(group, Serde::STRICT)
+    host.network_with(group, Serde)
 }
 
 /// `ForwardToLeader` may also mean that a new leader has the entry.

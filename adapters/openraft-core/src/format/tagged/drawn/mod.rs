@@ -7,7 +7,7 @@ mod slot;
 
 use super::tests::read;
 use super::*;
-use crate::format::{Format, Serde, Strict};
+use crate::format::{Format, Serde};
 use slot::{Slot, Type};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -38,7 +38,8 @@ fn judge(value: &Root, case: &str) -> &'static str {
             // A hand-written variant may write `None` or bytes, and read only what JSON makes of them. If a later untagged
             // variant accepts those bytes, old logs have given them to that one.
             let is_odd = case.contains("Null(None)") || case.contains("BytesToList([");
-            let is_taken = is_odd && write(value).and_then(|it| decode::<Root>(&it)).is_ok();
+            let is_taken =
+                is_odd && write(value).and_then(|it| decode::<Root>(&it, DEPTH_MAX)).is_ok();
             assert!((!is_json || is_taken) && !is_plain, "refused with {error}: {case}");
             return "refused";
         }
@@ -48,8 +49,6 @@ fn judge(value: &Root, case: &str) -> &'static str {
     let (bytes, arrived) = (Serde::encode(&copy).unwrap(), Some(format!("{copy:?}")));
     for bytes in [&bytes, &for_leader, &Serde::encode(value).unwrap()] {
         assert_eq!(shown(<Serde as Format<Root>>::decode(bytes.clone())), arrived, "{case}");
-        let strict = <Strict<Serde> as Format<Root>>::decode(bytes.clone());
-        assert_eq!(shown(strict), arrived, "{case}");
     }
     assert_eq!(shown(Serde::load::<Root>(&Serde::save(&copy).unwrap())), arrived, "{case}");
 
