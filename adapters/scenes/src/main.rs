@@ -42,7 +42,8 @@ fn run(has_trace: bool, arguments: &[&str]) -> Option<bool> {
     let (scene, luck) = (Scene::named(name)?, luck.first().unwrap_or(&"0").parse::<u64>().ok()?);
     trace::install(has_trace);
     trace::trace!("{scene:?}");
-    let luck = name.parse::<u64>().unwrap_or(0).wrapping_mul(1000).wrapping_add(luck);
+    let seed = name.trim_start_matches("faults-").parse::<u64>().unwrap_or(0);
+    let luck = seed.wrapping_mul(1000).wrapping_add(luck);
     let outcome = world::run(scene, *network == "raftwire", luck);
     println!(
         "{}",

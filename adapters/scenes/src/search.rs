@@ -2,7 +2,7 @@
 
 use crate::judge::{Outcome, Verdict, judge, kind, limits};
 use crate::scene::Scene;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Stdio};
 use std::sync::{Mutex, mpsc};
 
@@ -18,7 +18,8 @@ pub(crate) struct Options {
 pub(crate) fn search(names: Vec<String>, options: &Options) -> bool {
     let scenes = names.into_iter().filter_map(|name| Some((Scene::named(&name)?, name)));
     let scenes = Mutex::new(scenes.filter(|(scene, _)| options.admits(scene)));
-    let (mut count, mut worse, mut better, mut kinds) = (0, 0, 0, BTreeMap::<_, u32>::new());
+    let (mut count, mut worse, mut better, mut excepted) = (0, 0, 0, 0);
+    let (mut kinds, mut cases) = (BTreeMap::new(), BTreeMap::new());
     std::thread::scope(|scope| {
         let (sender, verdicts) = mpsc::channel();
         for sender in std::iter::repeat_n(sender, options.jobs) {
@@ -29,19 +30,25 @@ pub(crate) fn search(names: Vec<String>, options: &Options) -> bool {
                 }
             });
         }
-        for Verdict { findings, is_better } in verdicts {
+        for Verdict { findings, exceptions, is_better } in verdicts {
             count += 1;
             worse += u32::from(!findings.is_empty());
             better += u32::from(is_better);
-            for kind in findings.iter().map(|it| kind(it)) {
-                *kinds.entry(kind.to_owned()).or_default() += 1;
-            }
+            excepted += u32::from(!exceptions.is_empty());
+            count_kinds(&mut kinds, &findings);
+            count_kinds(&mut cases, &exceptions);
         }
     });
-    println!(
-        "{count} scenes: raftwire is better in {better}, and has findings in {worse} {kinds:?}"
-    );
+    println!("{count} scenes: raftwire is better in {better}");
+    println!("exceptions in {excepted}: {cases:?}\nfindings in {worse}: {kinds:?}");
     count > 0 && worse == 0
+}
+
+/// Counts each kind once for a scene.
+fn count_kinds(counts: &mut BTreeMap<String, u32>, lines: &[String]) {
+    for kind in BTreeSet::from_iter(lines.iter().map(|it| kind(it))) {
+        *counts.entry(kind.to_owned()).or_default() += 1;
+    }
 }
 
 impl Options {
@@ -60,7 +67,8 @@ fn try_scene(scene: &Scene, name: &str, is_verbose: bool) -> Verdict {
     // A fault needs no confirmation. One more election is within the margin, but other luck may show more.
     let mut is_suspect = ours[0].elections > theirs[0].elections;
     for runs in limits::RUNS {
-        if std::mem::take(&mut is_suspect) || verdict.findings.len() > ours[0].faults().len() {
+        let worse = verdict.findings.len() + verdict.exceptions.len();
+        if std::mem::take(&mut is_suspect) || worse > ours[0].faults().len() {
             let lucks = ours.len() as u64..runs;
             ours.extend(lucks.clone().map(|luck| run(name, "raftwire", luck)));
             theirs.extend(lucks.map(|luck| run(name, "tonic", luck)));
@@ -68,6 +76,7 @@ fn try_scene(scene: &Scene, name: &str, is_verbose: bool) -> Verdict {
         }
     }
     let mut lines = Vec::from_iter(verdict.findings.iter().map(|it| format!("  {it}")));
+    lines.extend(verdict.exceptions.iter().map(|it| format!("  exception {it}")));
     for (network, runs) in [("raftwire", &ours), ("tonic", &theirs)].iter().filter(|_| is_verbose) {
         lines.extend((0..).zip(*runs).map(|(luck, it)| format!("  {network} {luck}: {it}")));
     }

@@ -42,7 +42,7 @@ fn a_slow_name_server_keeps_no_node_out() {
 
 #[test]
 fn a_candidate_with_slow_lookups_spares_its_leader_during_a_switch() {
-    scenes(&["slow-names-in-switch", "90427"]);
+    scenes(&["slow-names-in-switch", "faults-90427"]);
 }
 
 #[test]
@@ -52,64 +52,64 @@ fn raft_rs_gets_a_large_entry_over_a_slow_link_without_many_copies() {
 
 #[test]
 fn a_node_that_finds_itself_behind_the_name_of_a_peer_tries_the_next_address() {
-    scenes(&["210"]);
+    scenes(&["faults-210"]);
 }
 
 #[test]
 fn a_leader_learns_that_the_answer_to_a_large_append_is_lost() {
-    scenes(&["479"]);
+    scenes(&["faults-479"]);
 }
 
 #[test]
 fn a_deposed_leader_stops_dialing_a_node_that_has_left() {
-    scenes(&["1066"]);
+    scenes(&["faults-1066"]);
 }
 
 #[test]
 fn a_probe_that_hangs_does_not_keep_a_restarted_follower_out() {
-    scenes(&["1186"]);
+    scenes(&["faults-1186"]);
 }
 
 #[test]
 fn a_node_that_has_moved_forwards_writes_before_its_name_follows() {
-    scenes(&["3108"]);
+    scenes(&["faults-3108"]);
 }
 
 #[test]
 fn a_cut_loses_no_more_proposals_of_raft_rs_than_on_tonic() {
-    scenes(&["11034"]);
+    scenes(&["faults-11034"]);
 }
 
 #[test]
 fn a_restarted_leader_does_not_wait_for_answers_that_went_to_its_dead_process() {
-    scenes(&["41999"]);
+    scenes(&["faults-41999"]);
 }
 
 #[test]
 fn answers_on_an_open_stream_do_not_wait_behind_a_slow_lookup() {
-    scenes(&["42038"]);
+    scenes(&["faults-42038"]);
 }
 
 #[test]
 fn a_stream_takes_over_many_small_appends_that_were_posted() {
-    scenes(&["46275"]);
+    scenes(&["faults-46275"]);
 }
 
 #[test]
 fn a_first_write_to_an_old_leader_waits_for_one_slow_lookup_only() {
-    scenes(&["48758"]);
+    scenes(&["faults-48758"]);
 }
 
 #[test]
 fn an_old_process_that_wakes_during_a_slow_lookup_does_not_displace_its_successor() {
-    scenes(&["50118"]);
+    scenes(&["faults-50118"]);
 }
 
 #[test]
 fn a_restarted_follower_gets_each_snapshot_once_during_its_first_lookup() {
-    scenes(&["70490"]);
+    scenes(&["faults-70490"]);
     let mut command = Command::new(env!("CARGO_BIN_EXE_raftwire-library-scenes"));
-    let trace = command.args(["trace", "70490", "raftwire"]).output().unwrap().stderr;
+    let trace = command.args(["trace", "faults-70490", "raftwire"]).output().unwrap().stderr;
     let trace = String::from_utf8(trace).unwrap();
     let (_, after_restart) = trace.rsplit_once("node 3 starts").unwrap();
     assert!(after_restart.contains("sent a snapshot"), "{after_restart}");

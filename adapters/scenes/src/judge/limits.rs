@@ -1,26 +1,42 @@
 //! The thresholds of the judge, each with its reason.
 
-/// A figure is clearly worse than another if it exceeds `factor` times the other plus `slack`.
+use crate::scene::Scene;
+
+/// A figure is clearly worse than another if it exceeds `factor` times the other plus the slack.
 #[derive(Clone, Copy)]
 pub(super) struct Margin {
-    pub(super) factor: f64,
-    pub(super) slack: u64,
+    factor: f64,
+    slack: f64,
+    slack_per_group: f64,
 }
 
-/// Two nodes that stand at the same time cause one more election on any network. The slack is for each group.
-pub(super) const ELECTIONS: Margin = Margin { factor: 1.5, slack: 1 };
+impl Margin {
+    const fn new(slack: f64, slack_per_group: f64) -> Self {
+        Self { factor: 1.5, slack, slack_per_group }
+    }
 
-/// The writes that are under way when a leader falls fail by chance. The slack is for each group.
-pub(super) const FAILED_WRITES: Margin = Margin { factor: 1.5, slack: 2 };
+    pub(super) fn is_exceeded(self, figure: f64, other: f64, scene: &Scene) -> bool {
+        figure > self.factor * other + self.slack + self.slack_per_group * scene.groups as f64
+    }
+}
+
+/// Two nodes that stand at the same time cause one more election on any network.
+pub(super) const ELECTIONS: Margin = Margin::new(0.0, 1.0);
+
+/// Chance decides the fate of the writes that are under way when a fault begins.
+pub(super) const WRITES: Margin = Margin::new(0.0, 2.0);
+
+/// For what should not happen at all. One case in most runs is a finding.
+pub(super) const RARE: Margin = Margin::new(0.5, 0.0);
 
 /// A node gets a write only every 600 to 1000 ms, and openraft pauses for 500 ms after a failed call.
-pub(super) const TIME_MS: Margin = Margin { factor: 1.5, slack: 1000 };
+pub(super) const TIME_MS: Margin = Margin::new(1000.0, 0.0);
 
 /// A transfer that a fault interrupts may be repeated. The slack covers heartbeats in a run that lasts longer.
-pub(super) const BYTES: Margin = Margin { factor: 1.5, slack: 1 << 20 };
+pub(super) const BYTES: Margin = Margin::new(1024.0 * 1024.0, 0.0);
 
 /// tonic may waste bytes too, or stay down. So the bytes are also compared with those that each node needs once.
-pub(super) const COPIES: Margin = Margin { factor: 3.0, slack: 1 << 20 };
+pub(super) const COPIES: Margin = Margin { factor: 3.0, ..BYTES };
 
 /// What the heartbeats of a group of five may take, on top of `COPIES`. tonic takes about half of that.
 pub(super) const IDLE_BYTES_PER_MS: u64 = 60;

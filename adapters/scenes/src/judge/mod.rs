@@ -1,22 +1,25 @@
 //! Compares the runs of a scene on raftwire with those on tonic.
 
+mod exceptions;
+mod figures;
 pub(crate) mod limits;
 mod outcome;
 
-pub(crate) use outcome::{Calm, Group, Outcome};
+pub(crate) use outcome::{Calm, Group, Outcome, Seen};
 
 use crate::scene::Scene;
-use limits::Margin;
+use exceptions::Case;
+use figures::{FIGURES, Figure};
 
 #[derive(Debug, Default)]
 pub(crate) struct Verdict {
     /// Each begins with its kind and a colon.
     pub(crate) findings: Vec<String>,
-    /// There is no finding, and tonic stays down or is clearly worse in a figure.
+    /// The figures that are clearly worse for a known reason. Each begins with the name of its exception and a colon.
+    pub(crate) exceptions: Vec<String>,
+    /// There is no finding and no exception, and tonic stays down or is clearly worse in a figure.
     pub(crate) is_better: bool,
 }
-
-type Figure = fn(&Outcome) -> u64;
 
 /// Each slice has the same number of runs. One fault in any run of raftwire is a finding. Figures are compared by their means.
 pub(crate) fn judge(scene: &Scene, ours: &[Outcome], theirs: &[Outcome]) -> Verdict {
@@ -32,55 +35,33 @@ pub(crate) fn judge(scene: &Scene, ours: &[Outcome], theirs: &[Outcome]) -> Verd
         let who = if their_down.is_some() { "both down" } else { "down" };
         findings.push(format!("{who}: {text}"));
     }
-    let for_each_group = |it: Margin| Margin { slack: it.slack * scene.groups, ..it };
-    let (extra_ms, extra_bytes) = extra_work(scene, ours, theirs);
-    let reunions = u64::from(scene.has_tls) * scene.restarts() * (scene.nodes - 1);
-    let handshake_bytes = reunions * limits::HANDSHAKES_PER_PEER * limits::HANDSHAKE_BYTES;
-    // While candidates compete, a faster network lets one of them lead for a moment in a term that has no winner on tonic.
-    let lost = |runs| mean(runs, |it| it.lost_elections);
-    let extra_elections = lost(theirs).saturating_sub(lost(ours));
-    // An old leader of raft-rs repeats a probe for each answer to a heartbeat that tonic has queued during a lookup.
-    let old_bytes = mean(ours, |it| it.old_bytes).saturating_sub(mean(theirs, |it| it.old_bytes));
-    let figures: [(&str, Figure, Margin, u64); 5] = [
-        ("elections", |it| it.elections, for_each_group(limits::ELECTIONS), extra_elections),
-        ("failed writes", |it| it.failed_writes, for_each_group(limits::FAILED_WRITES), 0),
-        ("longest wait in ms", |it| it.longest_wait_ms, limits::TIME_MS, extra_ms),
-        ("catching up in ms", |it| it.catch_up_ms, limits::TIME_MS, extra_ms),
-        ("bytes", |it| it.sent_bytes, limits::BYTES, extra_bytes + handshake_bytes + old_bytes),
-    ];
+    let mut exceptions = Vec::new();
     // A run that stays down ends early, so its figures say nothing.
-    for (name, figure, margin, extra) in
-        figures.into_iter().filter(|_| our_down.or(their_down).is_none())
+    for Figure { name, of, margin } in FIGURES.iter().filter(|_| our_down.or(their_down).is_none())
     {
-        let (our, their) = (mean(ours, figure), mean(theirs, figure));
-        if margin.is_exceeded(our.saturating_sub(extra), their) {
-            findings.push(format!("{name}: {our}, and {their} on tonic"));
+        let (our, their) = (mean(ours, *of), mean(theirs, *of));
+        if margin.is_exceeded(our, their, scene) {
+            let text = format!("{name}: {our:.1}, and {their:.1} on tonic");
+            match (Case { figure: name, scene, ours, theirs }).exception() {
+                Some(exception) => exceptions.push(format!("{exception}: {text}")),
+                None => findings.push(text),
+            }
         }
-        is_better |= margin.is_exceeded(their, our);
+        is_better |= margin.is_exceeded(their, our, scene);
     }
-    let (sent, needed) = (mean(ours, |it| it.sent_bytes), mean(ours, |it| it.needed_bytes));
-    let idle = mean(ours, |it| it.duration_ms) * scene.groups * limits::IDLE_BYTES_PER_MS;
-    let overhead = idle + mean(ours, |it| it.handshakes) * limits::HANDSHAKE_BYTES;
-    // During a switch, the bytes of the old network are among ours.
-    if scene.old_nodes.is_empty()
-        && limits::COPIES.is_exceeded(sent.saturating_sub(overhead), needed)
-    {
-        findings.push(format!("copies: {sent} bytes are sent, and {needed} are needed"));
-    }
-    Verdict { is_better: is_better && findings.is_empty(), findings }
+    findings.extend(copies(scene, ours));
+    let is_better = is_better && findings.is_empty() && exceptions.is_empty();
+    Verdict { findings, exceptions, is_better }
 }
 
-/// Returns the least time and bytes of the work that only our runs have done.
-///
-/// If a large write fails on tonic, no node has to catch up with it. And openraft purges no log while a call that
-/// needs it hangs, so tonic may get by without a snapshot.
-fn extra_work(scene: &Scene, ours: &[Outcome], theirs: &[Outcome]) -> (u64, u64) {
-    let extra = |figure: Figure| mean(ours, figure).saturating_sub(mean(theirs, figure));
-    let (written, snapshots) = (extra(|it| it.written_bytes), extra(|it| it.snapshots));
-    let snapshot_bytes = snapshots * scene.state_bytes as u64;
-    let ms = (written + snapshot_bytes) * 1000 / scene.slowest_link().bytes_per_second
-        + snapshots.min(1) * (scene.read_ms + scene.install_ms);
-    (ms, written * (scene.nodes + scene.joins()) + snapshot_bytes)
+/// Compares the bytes for entries, snapshots and answers with their size. Heartbeats and handshakes are no copies.
+fn copies(scene: &Scene, ours: &[Outcome]) -> Option<String> {
+    let (sent, needed) = (mean(ours, |it| it.sent_bytes), mean(ours, |it| it.needed_bytes));
+    let idle = mean(ours, |it| it.duration_ms * limits::IDLE_BYTES_PER_MS) * scene.groups as f64;
+    let payload = sent - idle - mean(ours, |it| it.handshakes * limits::HANDSHAKE_BYTES);
+    // During a switch, the bytes of the old network are among ours.
+    (scene.old_nodes.is_empty() && limits::COPIES.is_exceeded(payload, needed, scene))
+        .then(|| format!("copies: {sent:.0} bytes are sent, and {needed:.0} are needed"))
 }
 
 pub(crate) fn kind(finding: &str) -> &str {
@@ -93,15 +74,8 @@ fn stays_down(runs: &[Outcome]) -> Option<&String> {
 }
 
 /// Many figures have two typical values, for example with and without an election. A median would jump between them.
-fn mean(runs: &[Outcome], figure: Figure) -> u64 {
-    let count = runs.len() as u64;
-    (runs.iter().map(figure).sum::<u64>() + count / 2) / count
-}
-
-impl Margin {
-    fn is_exceeded(self, figure: u64, other: u64) -> bool {
-        figure as f64 > self.factor * other as f64 + self.slack as f64
-    }
+fn mean(runs: &[Outcome], figure: fn(&Outcome) -> u64) -> f64 {
+    runs.iter().map(figure).sum::<u64>() as f64 / runs.len() as f64
 }
 
 #[cfg(test)]
@@ -135,22 +109,22 @@ mod tests {
     }
 
     #[test]
-    fn an_election_that_tonic_has_lost_excuses_one_of_ours() {
-        let theirs = || Outcome { lost_elections: 2, ..sound() };
-        assert!(kinds(|it| it.elections = 3, theirs()).is_empty());
-        assert_eq!(kinds(|it| it.elections = 4, theirs()), ["elections"]);
-        assert_eq!(kinds(|it| (it.elections, it.lost_elections) = (2, 2), theirs()), ["elections"]);
+    fn finds_what_a_client_can_tell_from_plain_rpc() {
+        let found = |plant: fn(&mut Seen)| kinds(|it| plant(&mut it.seen), sound());
+        assert_eq!(found(|it| it.overtaken = 1), ["overtaken"]);
+        assert_eq!(found(|it| it.old_values = 3), ["old values"]);
+        assert_eq!(found(|it| it.repeats = 3), ["repeats"]);
+        assert_eq!(found(|it| it.late_ms = 1100), ["late landing"]);
+        assert_eq!(found(|it| it.landing_ms = 1100), ["slowest landing"]);
+        assert_eq!(found(|it| it.failed_beside = 1), ["failed beside"]);
+        assert_eq!(found(|it| it.wait_beside_ms = 1100), ["wait beside"]);
     }
 
     #[test]
-    fn only_the_further_bytes_of_old_nodes_are_excused() {
-        let has_finding = |sent_bytes, theirs| {
-            let plant = |it: &mut Outcome| (it.sent_bytes, it.old_bytes) = (sent_bytes, 8 << 20);
-            let theirs = Outcome { sent_bytes: theirs, old_bytes: theirs, ..sound() };
-            kinds(plant, theirs).contains(&"bytes".to_owned())
-        };
-        assert!(!has_finding(8 << 20, 0));
-        assert!(has_finding(10 << 20, 0) && has_finding(14 << 20, 8 << 20));
+    fn a_snapshot_that_tonic_does_not_need_excuses_no_wait() {
+        let scene = Scene { install_ms: 7000, ..Scene::named("restarts").unwrap() };
+        let ours = Outcome { snapshots: 1, catch_up_ms: 7000, ..sound() };
+        assert_eq!(judge(&scene, &[ours], &[sound()]).findings.len(), 1);
     }
 
     #[test]

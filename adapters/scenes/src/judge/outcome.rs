@@ -1,5 +1,6 @@
 //! What a run measures, and the faults that need no comparison.
 
+use super::figures::FIGURES;
 use super::limits;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -14,8 +15,7 @@ pub(crate) struct Outcome {
     pub(crate) elections: u64,
     /// The number of elections in which a majority of the nodes took part, but no leader was elected.
     pub(crate) lost_elections: u64,
-    pub(crate) failed_writes: u64,
-    pub(crate) longest_wait_ms: u64,
+    pub(crate) seen: Seen,
     /// The longest time from the end of a fault until each node has applied a new write.
     pub(crate) catch_up_ms: u64,
     pub(crate) sent_bytes: u64,
@@ -25,7 +25,7 @@ pub(crate) struct Outcome {
     pub(crate) handshakes: u64,
     /// The entries and snapshots, once for each node.
     pub(crate) needed_bytes: u64,
-    /// The data of the acknowledged writes.
+    /// The data of the applied writes.
     pub(crate) written_bytes: u64,
     /// The snapshots that were installed, or at least sent.
     pub(crate) snapshots: u64,
@@ -36,6 +36,28 @@ pub(crate) struct Outcome {
     pub(crate) calm: Calm,
     /// Differs if a single segment has another time or size.
     pub(crate) digest: u64,
+}
+
+/// What the clients have seen. A write lands when the first node applies it.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Seen {
+    /// The clients whose last attempt has failed.
+    pub(crate) failed_writes: u64,
+    pub(crate) longest_wait_ms: u64,
+    /// The longest time until a write has landed. It is at least `longest_wait_ms`.
+    pub(crate) landing_ms: u64,
+    /// The longest time from giving up a write until it has landed.
+    pub(crate) late_ms: u64,
+    /// The writes that have landed after a later write of the same client.
+    pub(crate) overtaken: u64,
+    /// The writes that were given up, and have landed after the newer value of their client.
+    pub(crate) old_values: u64,
+    /// How often a write has landed again because its client has repeated it.
+    pub(crate) repeats: u64,
+    /// The small writes that have failed beside a large answer.
+    pub(crate) failed_beside: u64,
+    /// The longest time of a small write beside a large answer.
+    pub(crate) wait_beside_ms: u64,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -104,11 +126,15 @@ impl Calm {
 
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { elections, failed_writes, longest_wait_ms, catch_up_ms, sent_bytes, .. } = self;
-        write!(f, "{elections} elections, {} lost ones, ", self.lost_elections)?;
-        write!(f, "{failed_writes} failed writes, ")?;
-        write!(f, "longest wait {longest_wait_ms} ms, caught up in {catch_up_ms} ms, ")?;
-        write!(f, "{sent_bytes} bytes in {} ms, digest {:x}", self.duration_ms, self.digest)?;
+        for figure in FIGURES.iter().filter(|it| (it.of)(self) > 0) {
+            write!(f, "{} {}, ", figure.name, (figure.of)(self))?;
+        }
+        write!(f, "lost elections {}, snapshots {}, ", self.lost_elections, self.snapshots)?;
+        write!(
+            f,
+            "written {}, {} ms, digest {:x}",
+            self.written_bytes, self.duration_ms, self.digest
+        )?;
         self.down.iter().chain(&self.faults()).try_for_each(|text| write!(f, "; {text}"))
     }
 }

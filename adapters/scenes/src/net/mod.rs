@@ -69,8 +69,18 @@ pub(crate) struct Host {
     pub(crate) has_broken_sidecar: bool,
     /// The process can neither dial nor accept.
     pub(crate) lacks_files: bool,
+    /// How long each sync of a log takes.
+    pub(crate) sync_ms: u64,
+    /// How much longer the next sync takes.
+    pub(crate) stall_ms: u64,
     backlog: VecDeque<usize>,
     acceptor: Option<Waker>,
+}
+
+impl Host {
+    pub(crate) fn next_sync_ms(&mut self) -> u64 {
+        self.sync_ms + std::mem::take(&mut self.stall_ms)
+    }
 }
 
 /// The speed between a host and each other host, in each direction.

@@ -1,12 +1,39 @@
 //! Draws a scene from a seed.
 
-use super::{Condition, Decoy, Event, Raft, Scene, Way, Who};
+use super::{Condition, Decoy, Event, Habit, Raft, Scene, Way, Who};
 use crate::net::Link;
 use fastrand::Rng;
 
 struct Dice(Rng);
 
 pub(super) fn draw(seed: u64) -> Scene {
+    let (mut scene, dice) = (faults(seed), &mut Dice(Rng::with_seed(!seed)));
+    let after_ms = dice.pick(&[500, 1000, 1000, 3000]);
+    let (repeats, moves_on) = (Habit::Repeats { after_ms }, Habit::MovesOn { after_ms });
+    scene.habit = dice.pick(&[Habit::Waits, Habit::Waits, repeats, moves_on]);
+    if dice.one_in(8) {
+        // On tonic, openraft gives an append 50 ms.
+        scene.sync_ms = dice.pick(if scene.raft == Raft::RaftRs { &[10, 100] } else { &[2, 10] });
+    }
+    // The faults have loads that fit their link. So a scene about clients replaces them.
+    if dice.one_in(4) {
+        let is_fast = scene.slowest_link().bytes_per_second == Link::LAN.bytes_per_second;
+        if is_fast && scene.old_nodes.is_empty() && dice.one_in(2) {
+            let link = Link { bytes_per_second: 1 << 20, latency_ms: 0 };
+            scene.conditions.push(Condition::SlowLink { link, is_everywhere: true });
+        }
+        scene.events = vec![dice.load(&scene)];
+    }
+    if dice.one_in(6) {
+        let who = dice.pick(&[Who::Leader, Who::Follower(0)]);
+        let (sync_ms, ms) = (dice.pick(&[80, 300, 800, 1500]), dice.pick(&[1000, 5000]));
+        scene.events.push(Event::SlowDisk { who, sync_ms, ms });
+    }
+    scene
+}
+
+/// Regression tests name seeds of this function, so its draws must not change.
+pub(super) fn faults(seed: u64) -> Scene {
     let dice = &mut Dice(Rng::with_seed(seed));
     let mut scene = Scene::plain(dice.pick(&[Raft::Openraft09, Raft::Openraft010, Raft::RaftRs]));
     scene.nodes = if dice.one_in(8) { 5 } else { 3 };
@@ -87,6 +114,34 @@ impl Dice {
             17 => Event::Backlog { count: 3, bytes: 100, compacts: true },
             _ => Event::Switch { who },
         }
+    }
+
+    fn load(&mut self, scene: &Scene) -> Event {
+        let at = self.pick(&[Who::Leader, Who::Follower(0), Who::Follower(0), Who::Follower(1)]);
+        let rate = usize::try_from(scene.slowest_link().bytes_per_second).unwrap_or(0);
+        if scene.raft != Raft::RaftRs && self.0.bool() {
+            let bytes = (rate * self.pick(&[1, 4, 8])).min(5 << 20);
+            let count = self.pick(&[1, 1, 3]);
+            return Event::LargeAnswers { at, count, bytes: bytes / count as usize };
+        }
+        let loads = [
+            (2, [2 << 20, 8]),
+            (30, [100 << 10; 2]),
+            (30, [100 << 10; 2]),
+            (12, [300_000, 100]),
+            (60, [100, 20_000]),
+        ];
+        let (count, sizes): (u32, [usize; 2]) = self.pick(&loads);
+        // The order can be compared only if tonic carries the load. openraft gives an append 50 ms there.
+        let bytes_max = match scene.raft {
+            Raft::RaftRs if scene.old_nodes.is_empty() => 4 * rate,
+            Raft::RaftRs => rate,
+            _ => rate / 50,
+        };
+        let large_count = if sizes[0] == sizes[1] { count } else { count / 2 };
+        let sizes = sizes.map(|it| it.min(bytes_max / large_count as usize));
+        let (gap_ms, stall_ms) = (self.pick(&[0, 2, 20]), self.pick(&[0, 0, 300, 800]));
+        Event::Burst { at, count, sizes, gap_ms, stall_ms }
     }
 
     fn pick<T: Copy>(&mut self, all: &[T]) -> T {

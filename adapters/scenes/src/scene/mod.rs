@@ -8,6 +8,9 @@ use crate::net::Link;
 /// This often the next node gets one write for each group.
 pub(crate) const WRITE_INTERVAL_MS: u64 = 200;
 
+/// How long a client waits in all, unless the scene has large loads. It is the default of the `Forwarder`.
+pub(crate) const PATIENCE_MS: u64 = 10_000;
+
 #[derive(Clone, Debug)]
 pub(crate) struct Scene {
     pub(crate) raft: Raft,
@@ -23,6 +26,9 @@ pub(crate) struct Scene {
     pub(crate) install_ms: u64,
     /// How long the reader of a snapshot takes for its first byte, with openraft 0.10.
     pub(crate) read_ms: u64,
+    /// How long a sync of the log takes after the warm-up, on each node.
+    pub(crate) sync_ms: u64,
+    pub(crate) habit: Habit,
     pub(crate) conditions: Vec<Condition>,
     pub(crate) events: Vec<Event>,
 }
@@ -33,6 +39,20 @@ pub(crate) enum Raft {
     Openraft09,
     Openraft010,
     RaftRs,
+}
+
+/// What the steady clients do if a write has not succeeded after some time.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Habit {
+    Waits,
+    /// The client gives the write up, and sends it again to the same node.
+    Repeats {
+        after_ms: u64,
+    },
+    /// The client gives the write up, and writes a newer value at the next node.
+    MovesOn {
+        after_ms: u64,
+    },
 }
 
 /// Holds from the end of the warm-up to the end of the scene.
@@ -127,6 +147,26 @@ pub(crate) enum Event {
         count: u32,
         bytes: usize,
     },
+    /// One client writes without waiting for answers. The two sizes alternate. One sync of the leader takes `stall_ms`.
+    Burst {
+        at: Who,
+        count: u32,
+        sizes: [usize; 2],
+        gap_ms: u64,
+        stall_ms: u64,
+    },
+    /// Writes with a large response, among small writes. Only openraft forwards responses.
+    LargeAnswers {
+        at: Who,
+        count: u32,
+        bytes: usize,
+    },
+    /// Each sync of the node's logs takes `sync_ms`.
+    SlowDisk {
+        who: Who,
+        sync_ms: u64,
+        ms: u64,
+    },
     /// A follower is down while entries are written. After a compaction it needs a snapshot.
     Backlog {
         count: u32,
@@ -156,8 +196,13 @@ pub(crate) enum Way {
 
 impl Scene {
     /// Returns the scene of a seed, or the fixed scene with this name.
+    ///
+    /// `faults-17` has only the faults of seed 17, with patient clients and fast disks.
     pub(crate) fn named(name: &str) -> Option<Self> {
-        name.parse().ok().map(draw::draw).or_else(|| fixed::fixed(name))
+        match name.strip_prefix("faults-") {
+            Some(seed) => seed.parse().ok().map(draw::faults),
+            None => name.parse().ok().map(draw::draw).or_else(|| fixed::fixed(name)),
+        }
     }
 
     fn plain(raft: Raft) -> Self {
@@ -171,6 +216,8 @@ impl Scene {
             state_bytes: 0,
             install_ms: 0,
             read_ms: 0,
+            sync_ms: 0,
+            habit: Habit::Waits,
             conditions: Vec::new(),
             events: Vec::new(),
         }
@@ -200,21 +247,18 @@ impl Scene {
         restarts.sum()
     }
 
-    /// Returns the number of times that a node starts with an empty log in this scene.
-    pub(crate) fn joins(&self) -> u64 {
-        let joins = self.events.iter().map(|event| match *event {
-            Event::Join { .. } | Event::Return { .. } => 1,
-            Event::Visits { count } => u64::from(count),
-            _ => 0,
-        });
-        joins.sum()
+    pub(crate) fn patience_ms(&self) -> u64 {
+        PATIENCE_MS + 4 * self.transfer_ms()
     }
 
     /// Returns how long the largest load of an event takes on the slowest link.
     pub(crate) fn transfer_ms(&self) -> u64 {
         let bytes = self.events.iter().map(|event| match *event {
-            Event::LargeEntries { count, bytes, .. } | Event::Backlog { count, bytes, .. } => {
-                u64::from(count) * bytes as u64
+            Event::LargeEntries { count, bytes, .. }
+            | Event::LargeAnswers { count, bytes, .. }
+            | Event::Backlog { count, bytes, .. } => u64::from(count) * bytes as u64,
+            Event::Burst { count, sizes, .. } => {
+                u64::from(count) * (sizes[0] + sizes[1]) as u64 / 2
             }
             _ => 0,
         });

@@ -5,17 +5,19 @@ mod openraft;
 mod port;
 mod raft_rs;
 mod state;
+mod sync;
 
 pub(crate) use port::tls;
 pub(crate) use state::{Command, Filler, SENT_SNAPSHOTS, SNAPSHOTS, Shared};
 
-use crate::net::{Ip, PORT, Pid};
+use crate::net::{self, Ip, PORT, Pid};
 use crate::scene::{Raft, Scene};
 use futures_util::future::BoxFuture;
 use raftwire::tls::Tls;
 use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
+use sync::Syncer;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -34,13 +36,11 @@ pub(crate) struct Setup {
     pub(crate) tls: Option<Tls>,
     /// The node is one of the first nodes, and starts for the first time.
     pub(crate) is_founder: bool,
-    /// How long a client waits for a write.
-    pub(crate) patience: Duration,
 }
 
 /// The part of a process that belongs to one group. The futures must run in that process.
 pub(crate) trait Replica {
-    /// Commits a command, on whichever node leads.
+    /// Commits a command, on whichever node leads. A client that gives up drops the future.
     fn write(&self, command: Command) -> BoxFuture<'static, Result<(), BoxError>>;
 
     /// Tries to change the members, if this node leads.
@@ -84,6 +84,12 @@ fn address_of(id: u64) -> String {
 }
 
 impl Setup {
+    /// Returns the syncer of one log. It takes as long as the scene says for this host.
+    fn syncer(&self) -> Syncer {
+        let ip = self.ip;
+        Syncer::new(move || Duration::from_millis(net::with(|net| net.host(ip).next_sync_ms())))
+    }
+
     /// Whether this node begins the first election of a group.
     fn founds(&self, group: u64) -> bool {
         self.is_founder && self.id == group % self.scene.nodes + 1

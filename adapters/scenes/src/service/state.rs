@@ -13,6 +13,8 @@ use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
 pub(crate) struct Command {
     pub(crate) number: u64,
     pub(crate) filler: Filler,
+    /// The size of the response, with openraft.
+    pub(crate) answer_bytes: usize,
 }
 
 impl fmt::Display for Command {
@@ -73,6 +75,14 @@ pub(crate) struct State {
     pub(crate) learners: BTreeSet<u64>,
     /// A change of the voters is half done.
     pub(crate) is_joint: bool,
+}
+
+impl State {
+    /// Returns the response.
+    pub(super) fn apply(&mut self, command: Command) -> Filler {
+        self.numbers.push(command.number);
+        Filler(command.answer_bytes)
+    }
 }
 
 thread_local! {

@@ -1,6 +1,6 @@
 //! Plays the conditions and the events of a scene.
 
-use super::{Down, WRITE_BYTES, World};
+use super::{Down, World};
 use crate::net::{self, Ip, Net};
 use crate::scene::{Condition, Decoy, Event, Raft, Way, Who};
 use crate::service::{Change, name_of};
@@ -102,6 +102,16 @@ impl World {
                 net::with(|net| net.wake_acceptor(ip));
             }
             Event::LargeEntries { at, count, bytes } => self.write_all(at, count, bytes)?,
+            Event::Burst { at, count, sizes, gap_ms, stall_ms } => {
+                self.burst(at, (count, sizes), gap_ms, stall_ms)?;
+            }
+            Event::LargeAnswers { at, count, bytes } => self.large_answers(at, count, bytes)?,
+            Event::SlowDisk { who, sync_ms, ms } => {
+                let (ip, usual_ms) = (self.ips[&self.find(who)], self.sync_ms);
+                self.during(ms, |net, is_on| {
+                    net.host(ip).sync_ms = if is_on { sync_ms } else { usual_ms }
+                });
+            }
             Event::Backlog { count, bytes, compacts } => self.backlog(count, bytes, compacts)?,
             Event::Switch { who } => {
                 let id = self.find(who);
@@ -167,7 +177,7 @@ impl World {
 
     /// Returns the size of all entries, and of one snapshot for each group.
     fn whole_state_bytes(&self) -> u64 {
-        let entries: u64 = self.clients.writes.iter().map(|write| write.bytes as u64).sum();
+        let entries: u64 = self.clients.writes.iter().map(|write| write.request.bytes as u64).sum();
         entries + self.scene.groups * self.scene.state_bytes as u64
     }
 
@@ -262,16 +272,6 @@ impl World {
         for process in self.nodes.values() {
             process.replicas.iter().for_each(|replica| process.spawn(replica.compact()));
         }
-    }
-
-    /// Writes all entries at once in the first group, and waits for the results.
-    fn write_all(&mut self, at: Who, count: u32, bytes: usize) -> Result<(), Down> {
-        let (id, first) = (self.find(at), self.clients.writes.len());
-        (0..count).for_each(|_| self.write(id, 0, bytes.max(WRITE_BYTES)));
-        let numbers = first..self.clients.writes.len();
-        self.wait("writes have no result", |world| {
-            world.clients.writes[numbers.clone()].iter().all(|write| write.result.is_some())
-        })
     }
 
     /// Returns the pairs of hosts between a node and all others.

@@ -1,9 +1,10 @@
 //! The phases of a run, and what is measured in each.
 
+use super::history::History;
 use super::{Down, World};
 use crate::judge::{Calm, Group, Outcome, limits};
 use crate::net;
-use crate::scene::Scene;
+use crate::scene::{Raft, Scene};
 use crate::service::{SENT_SNAPSHOTS, SNAPSHOTS};
 use crate::trace::{PANICS, WARNINGS, trace};
 use rand::{SeedableRng, rngs::StdRng};
@@ -28,18 +29,24 @@ pub(crate) fn run(scene: Scene, on_raftwire: bool, luck: u64) -> Outcome {
     outcome.old_bytes = net::with(|net| net.old_bytes);
     outcome.handshakes = u64::from(world.scene.has_tls) * net::with(|net| net.dials.len()) as u64;
     if outcome.down.is_none() {
-        outcome.down = world.wait("writes have no result", |it| it.clients.are_done()).err();
+        let are_done = |it: &World| it.clients.are_done() && it.attempts.is_empty();
+        outcome.down = world.wait("writes have no result", are_done).err();
     }
     outcome.elections = world.terms().saturating_sub(terms);
     outcome.lost_elections =
         ((world.rounds.len() - rounds) as u64).saturating_sub(outcome.elections);
-    outcome.failed_writes = world.clients.failed(first_write);
-    outcome.longest_wait_ms = world.clients.longest_wait_ms(first_write, world.now_ms);
+    world.record_landings();
+    let history = History {
+        writes: &world.clients.writes[first_write..],
+        first_number: first_write,
+        end_ms: world.now_ms,
+        is_one_client_per_node: world.scene.raft == Raft::RaftRs,
+    };
+    outcome.seen = history.seen();
     outcome.groups = world.groups().map(|group| world.group(group)).collect();
     outcome.snapshots = (SNAPSHOTS.get() - snapshots).max(SENT_SNAPSHOTS.get() - sent);
-    let acknowledged = outcome.groups.iter().flat_map(|group| &group.acknowledged);
-    let bytes = |number: &u64| world.clients.writes[usize::try_from(*number).unwrap_or(0)].bytes;
-    outcome.written_bytes = acknowledged.map(bytes).sum::<usize>() as u64;
+    let landed = history.writes.iter().filter(|it| it.landing.is_some());
+    outcome.written_bytes = landed.map(|it| it.request.bytes as u64).sum();
     if on_raftwire && outcome.down.is_none() {
         outcome.calm = world.calm_down(tasks);
     }
@@ -72,6 +79,8 @@ impl World {
     fn play_all(&mut self) -> Result<(), Down> {
         let scene = self.scene.clone();
         scene.conditions.iter().for_each(|condition| self.impose(*condition));
+        self.sync_ms = scene.sync_ms;
+        net::with(|net| net.hosts.values_mut().for_each(|host| host.sync_ms = scene.sync_ms));
         self.pass(100);
         for event in &scene.events {
             self.play(*event).map_err(|text| format!("{text}, in {event:?}"))?;
@@ -133,6 +142,14 @@ impl World {
             let mut terms = Vec::from_iter(self.nodes.values().map(|it| it.replicas[group].term()));
             terms.sort_unstable_by(|one, other| other.cmp(one));
             self.rounds.extend(terms.get(terms.len() / 2).map(|term| (group, *term)));
+        }
+    }
+
+    pub(super) fn record_landings(&mut self) {
+        for process in self.nodes.values() {
+            for (group, replica) in process.replicas.iter().enumerate() {
+                self.clients.note_applied(group, &replica.state().lock().numbers, self.now_ms);
+            }
         }
     }
 

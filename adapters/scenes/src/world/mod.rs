@@ -2,6 +2,8 @@
 
 mod clients;
 mod events;
+mod history;
+mod loads;
 mod measure;
 mod process;
 
@@ -16,7 +18,6 @@ use process::Process;
 use raftwire::tls::Tls;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 /// A process that gets no packet runs only this often. So what its timers send leaves up to 4 ms late.
 ///
@@ -28,8 +29,8 @@ const ROUND_CHECK_MS: u64 = 100;
 
 const WRITE_BYTES: usize = 100;
 
-/// The default of the `Forwarder`.
-const PATIENCE_MS: u64 = 10_000;
+/// This often the clients look at their results, and at what the nodes have applied.
+const CLIENT_CHECK_MS: u64 = 20;
 
 /// A cluster that has not caught up after this time, and after several times its transfers, stays down.
 const RECOVERY_MS_MAX: u64 = 60_000;
@@ -54,6 +55,10 @@ struct World {
     serving: BTreeSet<u64>,
     is_writing: bool,
     clients: Clients,
+    /// The writes whose clients follow their habit if they do not succeed.
+    attempts: Vec<usize>,
+    /// How long a sync takes on a healthy disk.
+    sync_ms: u64,
     /// Gives each process and each host its index.
     serial: u16,
     /// For each group, the terms that a majority of the nodes has been in.
@@ -76,7 +81,9 @@ impl World {
             old_nodes: scene.old_nodes.iter().copied().collect(),
             serving: (1..=scene.nodes).collect(),
             is_writing: true,
-            clients: Clients::new(Duration::from_millis(PATIENCE_MS + 4 * scene.transfer_ms())),
+            clients: Clients::new(usize::try_from(scene.groups).unwrap_or(1)),
+            attempts: Vec::new(),
+            sync_ms: 0,
             serial: 0,
             rounds: BTreeSet::new(),
             catch_up_ms: 0,
@@ -114,11 +121,11 @@ impl World {
             has_tonic: !self.on_raftwire || !self.scene.old_nodes.is_empty(),
             tls: self.tls.clone(),
             is_founder: self.now_ms == 0,
-            patience: self.clients.patience,
         };
         net::with(|net| {
             let host = net.host(setup.ip);
             (host.is_off, host.is_old) = (false, self.old_nodes.contains(&id));
+            host.sync_ms = self.sync_ms;
         });
         self.nodes.insert(id, Process::start(setup, disks, self.now_ms));
     }
@@ -146,11 +153,7 @@ impl World {
         PLACE.set((now_ms, 0, 0));
         net::with(|net| net.advance(now_ms));
         if self.is_writing && now_ms.is_multiple_of(WRITE_INTERVAL_MS) {
-            let turn = usize::try_from(now_ms / WRITE_INTERVAL_MS).unwrap_or_default();
-            let id = self.serving.iter().nth(turn % self.serving.len()).copied().unwrap_or(0);
-            if self.nodes.get(&id).is_some_and(|it| !it.is_frozen) {
-                self.groups().for_each(|group| self.write(id, group, WRITE_BYTES));
-            }
+            self.write_steadily();
         }
         for process in self.nodes.values().chain(&self.ghost).filter(|it| !it.is_frozen) {
             let woken = net::with(|net| net.woken.remove(&process.pid));
@@ -161,11 +164,10 @@ impl World {
         if now_ms.is_multiple_of(ROUND_CHECK_MS) {
             self.record_rounds();
         }
-    }
-
-    fn write(&mut self, id: u64, group: usize, bytes: usize) {
-        self.needed_bytes += (bytes * self.ips.len()) as u64;
-        self.clients.write(&self.nodes[&id], group, bytes, self.now_ms);
+        if now_ms.is_multiple_of(CLIENT_CHECK_MS) {
+            self.record_landings();
+            self.follow_up();
+        }
     }
 
     /// Lets time pass until `is_done` holds. It is asked every 20 ms.

@@ -8,9 +8,12 @@ use super::{
 };
 use crate::service::grpc::{Channels, Routes, is_unsent};
 use crate::service::state::lock;
-use crate::service::{BoxError, Change, Command, Disk, Replica, Setup, Shared, address_of, port};
-use futures_util::FutureExt;
+use crate::service::sync::Syncer;
+use crate::service::{
+    BoxError, Change, Command, Disk, Filler, Replica, Setup, Shared, address_of, port,
+};
 use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, TryFutureExt};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -46,6 +49,10 @@ impl Store {
         self.take_snapshot();
     }
 }
+
+/// A log whose writes take the time of a sync.
+#[derive(Clone)]
+pub(super) struct SlowLog(pub(super) Log, pub(super) Syncer);
 
 /// The network on tonic, as a factory and as the client of one node.
 #[derive(Clone)]
@@ -84,7 +91,8 @@ pub(crate) async fn start(setup: Setup, disks: &[Disk]) -> Result<Vec<Box<dyn Re
         let read_time = Duration::from_millis(scene.read_ms);
         let plain = Plain { channels: channels.clone(), to: (id, group), read_time };
         let network = host.as_ref().map(|host| network(host, GroupId(group), read_time));
-        let (config, parts) = (Arc::new(Config::default()), (log.clone(), store.clone()));
+        let (config, parts) =
+            (Arc::new(Config::default()), (SlowLog(log.clone(), setup.syncer()), store.clone()));
         let raft = match &network {
             Some(new) if setup.has_tonic => {
                 Raft::new(id, config, new.with_old(plain.clone()), parts.0, parts.1).await?
@@ -94,7 +102,7 @@ pub(crate) async fn start(setup: Setup, disks: &[Disk]) -> Result<Vec<Box<dyn Re
         };
         let forwarder = network.map(|network| {
             network.serve(&raft);
-            network.forwarder(&raft, Serde).with_timeout(setup.patience)
+            network.forwarder(&raft, Serde).with_timeout(Duration::from_millis(scene.patience_ms()))
         });
         if setup.founds(group) {
             let members = (1..=scene.nodes).map(|id| (id, BasicNode::new(address_of(id))));
@@ -125,49 +133,50 @@ async fn copy((log, store): &(Log, Store)) -> Result<(Log, Store), BoxError> {
 }
 
 impl Node {
-    async fn write_anywhere(self, command: Command) -> Result<(), BoxError> {
+    async fn write_anywhere(self, command: Command) -> Result<Filler, BoxError> {
         loop {
             if let Some(forwarder) = &self.forwarder {
                 match forwarder.write(command).await {
                     Err(error) if error.is_old_peer() => {}
-                    written => return Ok(written.map(drop)?),
+                    written => return Ok(written?.data),
                 }
             }
-            if self.forward_on_tonic(command).await? {
-                return Ok(());
+            if let Some(answer) = self.forward_on_tonic(command).await? {
+                return Ok(answer);
             }
             sleep(RETRY_TIME).await;
         }
     }
 
-    /// Returns false if the command is certain to be in no log.
-    async fn forward_on_tonic(&self, command: Command) -> Result<bool, BoxError> {
+    /// Returns `None` if the command is certain to be in no log.
+    async fn forward_on_tonic(&self, command: Command) -> Result<Option<Filler>, BoxError> {
         match leader_and_term(&self.raft).0 {
-            None => Ok(false),
+            None => Ok(None),
             Some(leader) if leader == self.id => self.clone().write_if_leader(command).await,
             Some(leader) => {
                 match self.plain.channels.call((leader, self.plain.to.1), "write", &command).await {
-                    Err(error) if is_unsent(&*error) => Ok(false),
+                    Err(error) if is_unsent(&*error) => Ok(None),
                     written => written,
                 }
             }
         }
     }
 
-    async fn write_if_leader(self, command: Command) -> Result<bool, BoxError> {
+    async fn write_if_leader(self, command: Command) -> Result<Option<Filler>, BoxError> {
         if self.leading_term().is_none() {
-            return Ok(false);
+            return Ok(None);
         }
         match self.raft.client_write(command).await {
-            Err(error) if is_in_no_log(&error) => Ok(false),
-            written => Ok(written.map(|_| true)?),
+            Err(error) if is_in_no_log(&error) => Ok(None),
+            written => Ok(Some(written?.data)),
         }
     }
 }
 
 impl Replica for Node {
     fn write(&self, command: Command) -> BoxFuture<'static, Result<(), BoxError>> {
-        self.clone().write_anywhere(command).boxed()
+        let check = move |it: Filler| assert_eq!(it.0, command.answer_bytes, "another answer");
+        self.clone().write_anywhere(command).map_ok(check).boxed()
     }
 
     fn change(&self, change: Change) -> BoxFuture<'static, ()> {

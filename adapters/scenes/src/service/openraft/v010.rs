@@ -6,11 +6,11 @@ pub(crate) mod node;
 use crate::service::SENT_SNAPSHOTS;
 use crate::service::grpc::Routes;
 use crate::service::state::lock;
-use crate::service::{BoxError, Command};
+use crate::service::{BoxError, Command, Filler};
 use adapter::{GroupId, Host, Network, Serde, SnapshotData, transport::SnapshotBody};
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt};
-use node::{Plain, Store};
+use node::{Plain, SlowLog, Store};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{
     ClientWriteError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable,
@@ -20,12 +20,14 @@ use openraft::raft::{
     AppendEntriesRequest, AppendResult, SnapshotResponse, StreamAppendResult, VoteRequest,
     VoteResponse,
 };
-use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::storage::{
+    EntryResponder, IOFlushed, RaftLogStorage, RaftLogStorageExt, RaftStateMachine,
+};
 use openraft::type_config::alias::{
-    LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf, VoteOf,
+    EntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf, VoteOf,
 };
 use openraft::{
-    AnyError, BasicNode, EntryPayload, RaftNetworkFactory, RaftSnapshotBuilder, Snapshot,
+    AnyError, BasicNode, EntryPayload, LogState, RaftNetworkFactory, RaftSnapshotBuilder, Snapshot,
     StoredMembership,
 };
 use openraft_010 as openraft;
@@ -35,7 +37,7 @@ use std::time::Duration;
 use tokio::io::{AsyncWriteExt, duplex};
 use tokio::time::sleep;
 
-openraft::declare_raft_types!(Types: D = Command, R = ());
+openraft::declare_raft_types!(Types: D = Command, R = Filler);
 
 type Raft = openraft::Raft<Types, Store>;
 type Log = adapter::MemoryLog<Types, false>;
@@ -69,6 +71,41 @@ fn leader_and_term(raft: &Raft) -> (Option<u64>, u64) {
     (metrics.current_leader, metrics.current_term)
 }
 
+impl RaftLogStorage<Types> for SlowLog {
+    type LogReader = Log;
+
+    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
+        self.0.get_log_state().await
+    }
+
+    async fn get_log_reader(&mut self) -> Log {
+        self.0.clone()
+    }
+
+    async fn save_vote(&mut self, vote: &VoteOf<Types>) -> io::Result<()> {
+        self.1.sync().await;
+        self.0.save_vote(vote).await
+    }
+
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> io::Result<()>
+    where
+        I: IntoIterator<Item = EntryOf<Types>, IntoIter: Send> + Send,
+    {
+        self.0.blocking_append(entries).await?;
+        self.1.after_sync(move || callback.io_completed(Ok(())));
+        Ok(())
+    }
+
+    async fn truncate_after(&mut self, last: Option<LogIdOf<Types>>) -> io::Result<()> {
+        self.1.sync().await;
+        self.0.truncate_after(last).await
+    }
+
+    async fn purge(&mut self, last: LogIdOf<Types>) -> io::Result<()> {
+        self.0.purge(last).await
+    }
+}
+
 impl RaftStateMachine<Types> for Store {
     type SnapshotData = Bytes;
     type SnapshotBuilder = Self;
@@ -88,9 +125,10 @@ impl RaftStateMachine<Types> for Store {
             let (mut state, mut applied) = (self.state.lock(), lock(&self.applied));
             applied.last_log_id = Some(entry.log_id);
             state.terms.insert(entry.log_id.leader_id.term);
+            let mut answer = Filler(0);
             match entry.payload {
                 EntryPayload::Blank => {}
-                EntryPayload::Normal(command) => state.numbers.push(command.number),
+                EntryPayload::Normal(command) => answer = state.apply(command),
                 EntryPayload::Membership(members) => {
                     state.voters = members.voter_ids().collect();
                     state.learners = members.non_write_voter_ids().collect();
@@ -98,7 +136,7 @@ impl RaftStateMachine<Types> for Store {
                     applied.last_membership = StoredMembership::new(Some(entry.log_id), members);
                 }
             }
-            responder.into_iter().for_each(|it| it.send(()));
+            responder.into_iter().for_each(|it| it.send(answer));
         }
         Ok(())
     }

@@ -5,10 +5,10 @@ pub(crate) mod node;
 
 use crate::service::grpc::Routes;
 use crate::service::state::lock;
-use crate::service::{BoxError, Command};
+use crate::service::{BoxError, Command, Filler};
 use adapter::{GroupId, Host, Network, Serde};
 use bytes::Bytes;
-use node::{Plain, Store};
+use node::{Plain, SlowLog, Store};
 use openraft::error::{
     Fatal, Infallible, InstallSnapshotError, RPCError, RaftError, RemoteError, ReplicationClosed,
     StreamingError, Unreachable,
@@ -19,21 +19,23 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
     SnapshotResponse, VoteRequest, VoteResponse,
 };
-use openraft::storage::RaftStateMachine;
+use openraft::storage::{LogFlushed, RaftLogStorage, RaftStateMachine};
 use openraft::{
-    AnyError, AsyncRuntime, BasicNode, Entry, EntryPayload, LogId, RaftNetwork, RaftNetworkFactory,
-    RaftSnapshotBuilder, Snapshot, SnapshotMeta, StorageError, StoredMembership, TokioRuntime,
-    Vote,
+    AnyError, AsyncRuntime, BasicNode, Entry, EntryPayload, LogId, LogState, RaftLogReader,
+    RaftNetwork, RaftNetworkFactory, RaftSnapshotBuilder, Snapshot, SnapshotMeta, StorageError,
+    StoredMembership, TokioRuntime, Vote,
 };
 use openraft_09 as openraft;
 use raftwire_openraft_09 as adapter;
 use rand_08::{SeedableRng, rngs::StdRng};
+use std::fmt::Debug;
 use std::io::Cursor;
+use std::ops::RangeBounds;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::{task, time};
 
-openraft::declare_raft_types!(Types: D = Command, R = (), AsyncRuntime = Seeded);
+openraft::declare_raft_types!(Types: D = Command, R = Filler, AsyncRuntime = Seeded);
 
 type Raft = openraft::Raft<Types>;
 type Log = adapter::MemoryLog<Types>;
@@ -61,6 +63,54 @@ fn leader_and_term(raft: &Raft) -> (Option<u64>, u64) {
     (metrics.current_leader, metrics.current_term)
 }
 
+impl RaftLogReader<Types> for SlowLog {
+    async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + Send>(
+        &mut self,
+        range: R,
+    ) -> Stored<Vec<Entry<Types>>> {
+        self.0.try_get_log_entries(range).await
+    }
+}
+
+impl RaftLogStorage<Types> for SlowLog {
+    type LogReader = Log;
+
+    async fn get_log_state(&mut self) -> Stored<LogState<Types>> {
+        self.0.get_log_state().await
+    }
+
+    async fn get_log_reader(&mut self) -> Log {
+        self.0.clone()
+    }
+
+    async fn save_vote(&mut self, vote: &Vote<u64>) -> Stored<()> {
+        self.1.sync().await;
+        self.0.save_vote(vote).await
+    }
+
+    async fn read_vote(&mut self) -> Stored<Option<Vote<u64>>> {
+        self.0.read_vote().await
+    }
+
+    /// This release waits for the callback before it does anything else.
+    async fn append<I>(&mut self, entries: I, callback: LogFlushed<Types>) -> Stored<()>
+    where
+        I: IntoIterator<Item = Entry<Types>, IntoIter: Send> + Send,
+    {
+        self.1.sync().await;
+        self.0.append(entries, callback).await
+    }
+
+    async fn truncate(&mut self, first: LogId<u64>) -> Stored<()> {
+        self.1.sync().await;
+        self.0.truncate(first).await
+    }
+
+    async fn purge(&mut self, last: LogId<u64>) -> Stored<()> {
+        self.0.purge(last).await
+    }
+}
+
 impl RaftStateMachine<Types> for Store {
     type SnapshotBuilder = Self;
 
@@ -71,14 +121,17 @@ impl RaftStateMachine<Types> for Store {
         Ok((meta.last_log_id, meta.last_membership))
     }
 
-    async fn apply<I: IntoIterator<Item = Entry<Types>>>(&mut self, entries: I) -> Stored<Vec<()>> {
+    async fn apply<I: IntoIterator<Item = Entry<Types>>>(
+        &mut self,
+        entries: I,
+    ) -> Stored<Vec<Filler>> {
         let (mut state, mut applied) = (self.state.lock(), lock(&self.applied));
         let apply = |Entry { log_id, payload }: Entry<Types>| {
             applied.last_log_id = Some(log_id);
             state.terms.insert(log_id.leader_id.term);
             match payload {
                 EntryPayload::Blank => {}
-                EntryPayload::Normal(command) => state.numbers.push(command.number),
+                EntryPayload::Normal(command) => return state.apply(command),
                 EntryPayload::Membership(members) => {
                     state.voters = members.voter_ids().collect();
                     state.learners = members.learner_ids().collect();
@@ -86,6 +139,7 @@ impl RaftStateMachine<Types> for Store {
                     applied.last_membership = StoredMembership::new(Some(log_id), members);
                 }
             }
+            Filler(0)
         };
         Ok(entries.into_iter().map(apply).collect())
     }

@@ -3,6 +3,7 @@
 use super::RaftRs;
 use super::plain::Plain;
 use super::store::Store;
+use crate::service::sync::Syncer;
 use crate::service::{BoxError, Change, Command, Setup, Shared, address_of};
 use crate::trace::trace;
 use protobuf::Message as _;
@@ -49,6 +50,7 @@ pub(super) struct Node {
     way: Way,
     role: Arc<Role>,
     install_time: Duration,
+    syncer: Syncer,
     /// Decides the election timeouts, which raft-rs would draw without the seed.
     luck: u64,
     /// The writes that wait for a leader.
@@ -78,6 +80,7 @@ impl Node {
             way,
             role,
             install_time: Duration::from_millis(setup.scene.install_ms),
+            syncer: setup.syncer(),
             luck: fastrand::u64(..),
             unproposed: Vec::new(),
             writers: BTreeMap::new(),
@@ -146,7 +149,7 @@ impl Node {
 
     /// raft-rs forwards a proposal itself, and tells nobody if it is lost.
     fn propose(&mut self) {
-        self.unproposed.retain(|Command { number, filler }| {
+        self.unproposed.retain(|Command { number, filler, .. }| {
             self.writers.get(number).is_some_and(|writer| !writer.is_closed())
                 && (self.raw.raft.leader_id == raft::INVALID_ID
                     || self
@@ -172,6 +175,9 @@ impl Node {
             store.log().hard_state = state.clone();
         }
         self.apply(ready.take_committed_entries());
+        if ready.must_sync() {
+            self.syncer.sync().await;
+        }
         self.send(ready.take_persisted_messages());
         let mut light = self.raw.advance(ready);
         if let Some(commit) = light.commit_index() {
