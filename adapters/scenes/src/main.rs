@@ -15,11 +15,12 @@ use search::Options;
 use std::process::ExitCode;
 
 const USAGE: &str = "\
-usage: raftwire-library-scenes [--only WORD]... [--jobs N] [--verbose] SCENE...
+usage: raftwire-library-scenes [--only WORD]... [--jobs N] [--runs N] [--verbose] SCENE...
        raftwire-library-scenes trace SCENE raftwire|tonic [LUCK]
 
 A SCENE is a seed, a range such as 1-2000, or the name of a fixed scene.
---only takes the scenes whose description has the word, such as RaftRs or Freeze. '!Freeze' takes the others.";
+--only takes the scenes whose description has the word, such as RaftRs or Freeze. '!Freeze' takes the others.
+--runs limits the runs that confirm a finding. That is faster, but reports some findings by chance.";
 
 fn main() -> ExitCode {
     let arguments = Vec::from_iter(std::env::args().skip(1));
@@ -54,12 +55,13 @@ fn run(has_trace: bool, arguments: &[&str]) -> Option<bool> {
 
 fn parse(arguments: &[&str]) -> Option<(Vec<String>, Options)> {
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);
-    let mut options = Options { only: Vec::new(), jobs, is_verbose: false };
+    let mut options = Options { only: Vec::new(), jobs, runs_max: u64::MAX, is_verbose: false };
     let (mut names, mut arguments) = (Vec::new(), arguments.iter().copied());
     while let Some(argument) = arguments.next() {
         match argument {
             "--only" => options.only.push(arguments.next()?.to_owned()),
             "--jobs" => options.jobs = arguments.next()?.parse().ok()?,
+            "--runs" => options.runs_max = arguments.next()?.parse().ok()?,
             "--verbose" => options.is_verbose = true,
             name if Scene::named(name).is_some() => names.push(name.to_owned()),
             range => {

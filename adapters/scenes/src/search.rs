@@ -10,6 +10,8 @@ pub(crate) struct Options {
     /// Each word must be part of the description of a scene. After a `!`, it must not.
     pub(crate) only: Vec<String>,
     pub(crate) jobs: usize,
+    /// The most runs of one scene on each network.
+    pub(crate) runs_max: u64,
     /// Prints each scene and the figures of each run.
     pub(crate) is_verbose: bool,
 }
@@ -26,7 +28,7 @@ pub(crate) fn search(names: Vec<String>, options: &Options) -> bool {
             let next = || scenes.lock().ok()?.next();
             scope.spawn(move || {
                 while let Some((scene, name)) = next() {
-                    let _ = sender.send(try_scene(&scene, &name, options.is_verbose));
+                    let _ = sender.send(try_scene(&scene, &name, options));
                 }
             });
         }
@@ -61,12 +63,12 @@ impl Options {
     }
 }
 
-fn try_scene(scene: &Scene, name: &str, is_verbose: bool) -> Verdict {
+fn try_scene(scene: &Scene, name: &str, options: &Options) -> Verdict {
     let (mut ours, mut theirs) = (vec![run(name, "raftwire", 0)], vec![run(name, "tonic", 0)]);
     let mut verdict = judge(scene, &ours, &theirs);
     // A fault needs no confirmation. One more election is within the margin, but other luck may show more.
     let mut is_suspect = ours[0].elections > theirs[0].elections;
-    for runs in limits::RUNS {
+    for runs in limits::RUNS.map(|it| it.min(options.runs_max)) {
         let worse = verdict.findings.len() + verdict.exceptions.len();
         if std::mem::take(&mut is_suspect) || worse > ours[0].faults().len() {
             let lucks = ours.len() as u64..runs;
@@ -77,7 +79,9 @@ fn try_scene(scene: &Scene, name: &str, is_verbose: bool) -> Verdict {
     }
     let mut lines = Vec::from_iter(verdict.findings.iter().map(|it| format!("  {it}")));
     lines.extend(verdict.exceptions.iter().map(|it| format!("  exception {it}")));
-    for (network, runs) in [("raftwire", &ours), ("tonic", &theirs)].iter().filter(|_| is_verbose) {
+    for (network, runs) in
+        [("raftwire", &ours), ("tonic", &theirs)].iter().filter(|_| options.is_verbose)
+    {
         lines.extend((0..).zip(*runs).map(|(luck, it)| format!("  {network} {luck}: {it}")));
     }
     if !lines.is_empty() {
