@@ -4,10 +4,13 @@
 
 use std::process::Command;
 
+fn program() -> Command {
+    Command::new(env!("CARGO_BIN_EXE_raftwire-library-scenes"))
+}
+
 /// Returns what the program prints, and demands that it succeeds.
 fn scenes(arguments: &[&str]) -> String {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_raftwire-library-scenes"));
-    let output = command.args(arguments).output().unwrap();
+    let output = program().args(arguments).output().unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
     text
@@ -108,8 +111,7 @@ fn an_old_process_that_wakes_during_a_slow_lookup_does_not_displace_its_successo
 #[test]
 fn a_restarted_follower_gets_each_snapshot_once_during_its_first_lookup() {
     scenes(&["faults-70490"]);
-    let mut command = Command::new(env!("CARGO_BIN_EXE_raftwire-library-scenes"));
-    let trace = command.args(["trace", "faults-70490", "raftwire"]).output().unwrap().stderr;
+    let trace = program().args(["trace", "faults-70490", "raftwire"]).output().unwrap().stderr;
     let trace = String::from_utf8(trace).unwrap();
     let (_, after_restart) = trace.rsplit_once("node 3 starts").unwrap();
     assert!(after_restart.contains("sent a snapshot"), "{after_restart}");

@@ -67,6 +67,8 @@ pub(crate) struct Host {
     pub(crate) is_old: bool,
     /// A sidecar accepts each connection, and ends it at once.
     pub(crate) has_broken_sidecar: bool,
+    /// The sidecar does the same with the connections that the process dials.
+    pub(crate) has_broken_egress: bool,
     /// The process can neither dial nor accept.
     pub(crate) lacks_files: bool,
     /// How long each sync of a log takes.

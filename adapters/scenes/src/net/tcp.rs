@@ -104,9 +104,10 @@ impl Net {
     }
 
     fn answer_syn(&mut self, index: usize, micros: u64) {
-        let ip = self.ends[index].ip;
+        let (ip, dialer) = (self.ends[index].ip, self.ends[index ^ 1].ip);
+        let has_broken_egress = self.host(dialer).has_broken_egress;
         let host = self.host(ip);
-        if host.has_broken_sidecar {
+        if host.has_broken_sidecar || has_broken_egress {
             self.transmit(index, Packet::SynAck, micros);
             // A sidecar's close is a reset if the request has arrived by then.
             let last = if index % 4 == 1 { Packet::Reset } else { Packet::Eof };

@@ -23,6 +23,8 @@ pub(super) fn draw(seed: u64) -> Scene {
             scene.conditions.push(Condition::SlowLink { link, is_everywhere: true });
         }
         scene.events = vec![dice.load(&scene)];
+    } else if !matches!(scene.habit, Habit::Waits) && dice.one_in(4) {
+        scene.events = vec![dice.outage()];
     }
     if dice.one_in(6) {
         let who = dice.pick(&[Who::Leader, Who::Follower(0)]);
@@ -116,6 +118,21 @@ impl Dice {
         }
     }
 
+    /// Returns a fault that lasts longer than the patience of the clients.
+    fn outage(&mut self) -> Event {
+        let (who, ms) = (self.pick(&[Who::Leader, Who::Follower(0)]), self.pick(&[4000, 8000]));
+        match self.0.u32(..5) {
+            0 | 1 => Event::Restart {
+                who: Who::Leader,
+                times: 1,
+                down_ms: ms,
+                loses_power: self.0.bool(),
+            },
+            2 | 3 => Event::SidecarDown { who, ms },
+            _ => Event::Freeze { who: Who::Leader, ms },
+        }
+    }
+
     fn load(&mut self, scene: &Scene) -> Event {
         let at = self.pick(&[Who::Leader, Who::Follower(0), Who::Follower(0), Who::Follower(1)]);
         let rate = usize::try_from(scene.slowest_link().bytes_per_second).unwrap_or(0);
@@ -140,7 +157,10 @@ impl Dice {
         };
         let large_count = if sizes[0] == sizes[1] { count } else { count / 2 };
         let sizes = sizes.map(|it| it.min(bytes_max / large_count as usize));
-        let (gap_ms, stall_ms) = (self.pick(&[0, 2, 20]), self.pick(&[0, 0, 300, 800]));
+        let stall_ms = self.pick(&[0, 0, 300, 800, 1500]);
+        // Most bursts with a stall last as long as it does.
+        let spread_ms = stall_ms.max(100) / u64::from(count);
+        let gap_ms = self.pick(&[0, spread_ms, spread_ms]);
         Event::Burst { at, count, sizes, gap_ms, stall_ms }
     }
 

@@ -136,6 +136,11 @@ pub(crate) enum Event {
         ms: u64,
         resets_open: bool,
     },
+    /// The node's sidecar is down. It ends all connections from and to the node.
+    SidecarDown {
+        who: Who,
+        ms: u64,
+    },
     /// The node can neither dial nor accept.
     NoFiles {
         who: Who,

@@ -95,6 +95,14 @@ impl World {
                 net::with(|net| net.reset(|_, to| resets_open && to == ip));
                 self.during(ms, |net, is_on| net.host(ip).has_broken_sidecar = is_on);
             }
+            Event::SidecarDown { who, ms } => {
+                let ip = self.ips[&self.find(who)];
+                net::with(|net| net.reset(|from, to| from == ip || to == ip));
+                self.during(ms, |net, is_on| {
+                    let host = net.host(ip);
+                    (host.has_broken_sidecar, host.has_broken_egress) = (is_on, is_on);
+                });
+            }
             Event::NoFiles { who, ms, resets_open } => {
                 let ip = self.ips[&self.find(who)];
                 net::with(|net| net.reset(|from, to| resets_open && (from == ip || to == ip)));

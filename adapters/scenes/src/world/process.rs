@@ -54,8 +54,9 @@ impl Process {
         PLACE.set((now_ms, 0, 0));
     }
 
+    /// Tasks of the same millisecond run one after the other, as on a busy server. From outside, each would start in an idle runtime.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.runtime.spawn(task);
+        self.runtime.block_on(async { drop(tokio::spawn(task)) });
     }
 
     pub(super) fn tasks(&self) -> usize {
