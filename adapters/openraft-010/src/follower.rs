@@ -10,7 +10,9 @@ use raftwire::MemberId;
 use raftwire::buf::Charge;
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::transport::internal::Alarm;
-use raftwire_openraft_core::internal::{Caller, Link, Outcome, Place, REQUESTS_MAX, failure};
+use raftwire_openraft_core::internal::{
+    Caller, Link, Outcome, Place, REQUESTS_MAX, STOPPED, failure,
+};
 use std::collections::{HashMap, VecDeque};
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -65,7 +67,7 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Follower<C, S> {
         let Self { link, raft, .. } = &*self;
         match raft.append_entries(request).await.map(release::outcome) {
             Ok(outcome) => link.answer_append(caller, 1, &outcome),
-            Err(error) => link.answer(caller, failure(error)),
+            Err(_) => link.answer(caller, failure(STOPPED)),
         }
     }
 
@@ -134,7 +136,7 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Follower<C, S> {
         }
         match next {
             Some(Ok(refusal)) => link.answer_append(caller, 1, &release::outcome(refusal)),
-            Some(Err(error)) => link.answer(caller, failure(error)),
+            Some(Err(_)) => link.answer(caller, failure(STOPPED)),
             None => {}
         }
         self.streams().retain(|_, (_, stream)| !stream.is_closed());

@@ -86,11 +86,12 @@ impl<C: RaftTypes, D: Data + 'static> Network<C, D> {
     ///
     /// Pass the returned command to `client_write`. The leader and its followers then apply the same value,
     /// even if a field has `#[serde(skip)]`.
-    /// [`Forwarder::write`] already runs this check.
+    /// [`Forwarder::write`] already runs this check. Without it, a command that would arrive changed does not commit either,
+    /// but costs an election.
     ///
     /// # Errors
     ///
-    /// The format cannot encode or decode the command. `Serde` also refuses a command that would arrive changed.
+    /// The format cannot encode or decode the command. `Serde` and `Postcard` also refuse a command that would arrive changed.
     pub fn check(&self, command: C::D) -> Result<C::D, crate::Error> {
         self.link().codec.commands.checked(&command)
     }

@@ -25,7 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// ```
 ///
 /// [`Network::check`](crate::Network::check) and the [`Forwarder`](crate::Forwarder) see only the command, in the format of the
-/// network. So name that format here too.
+/// network. The leader checks the whole value when it sends it.
 pub trait OwnType: Sized {
     /// All nodes of a group must use the same format.
     type Format: Format<Self>;
@@ -153,8 +153,8 @@ impl<I: NodeId, N: Node> MembershipParts for Membership<I, N> {
 impl<M: RaftMembership + OwnType> MembershipParts for M {
     const CODER: Option<Coder<Members<M>>> = Some(Coder {
         is_bytes: false,
-        encode: |members| M::Format::encode(&members.membership),
-        decode: |bytes| M::Format::decode(bytes).map(Members::new),
+        encode: |members| Coder::of::<M::Format>().encode_checked(&members.membership),
+        decode: |bytes| (Coder::<M>::of::<M::Format>().decode)(bytes).map(Members::new),
         write: None,
         check: None,
     });

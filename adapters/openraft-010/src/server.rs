@@ -11,7 +11,9 @@ use raftwire::raftpb::{Message, MessageType};
 use raftwire::transport::{Event, MessageHandler, SnapshotReader};
 use raftwire::{GroupId, MemberId};
 use raftwire_openraft_core::BoxError;
-use raftwire_openraft_core::internal::{ANSWER, Ballot, Caller, Link, Place, failure, not_valid};
+use raftwire_openraft_core::internal::{
+    ANSWER, Ballot, Caller, Link, Place, STOPPED, failure, not_valid,
+};
 use std::io;
 use std::sync::Arc;
 
@@ -45,8 +47,8 @@ async fn answer<C: RaftTypes, S: RaftStateMachine<C>>(
             let sender = link.sender(peer, &message).map_err(not_valid)?;
             let request = release::read_vote_request(codec, sender, &message).map_err(not_valid)?;
             let response = match message.message_type {
-                MessageType::VOTE => raft.vote(request).await?,
-                _ => raft.pre_vote(request).await?,
+                MessageType::VOTE => raft.vote(request).await.map_err(|_| STOPPED)?,
+                _ => raft.pre_vote(request).await.map_err(|_| STOPPED)?,
             };
             let VoteResponse { vote, last_log_id: last, vote_granted: flag, .. } = response;
             Ok(codec.vote_answer(Ballot { vote, last, flag }))
@@ -54,7 +56,7 @@ async fn answer<C: RaftTypes, S: RaftStateMachine<C>>(
         MessageType::TRANSFER_LEADER => {
             let (from, to) = codec.read_transfer_request(&message).map_err(not_valid)?;
             let request = TransferLeaderRequest::new(from.vote, to, from.last);
-            let response = raft.handle_transfer_leader(request).await?;
+            let response = raft.handle_transfer_leader(request).await.map_err(|_| STOPPED)?;
             Ok(codec.transfer_answer(wire::refusal(response).as_ref()))
         }
         _ => Err(not_valid("its type is unknown").into()),
@@ -96,7 +98,7 @@ impl<C: RaftTypes, S: RaftStateMachine<C, SnapshotData: Data>> MessageHandler<Me
         let snapshot = Snapshot { meta: wire::snapshot_meta(meta), snapshot };
         self.link.install(Caller { peer, number: request.to }, reader, async move {
             let installed = raft.install_full_snapshot(vote, snapshot).await;
-            let vote = installed.map_err(io::Error::other)?.vote;
+            let vote = installed.map_err(|_| io::Error::other(STOPPED))?.vote;
             Ok(link.codec.vote_answer(Ballot { vote, last: None, flag: true }))
         });
         Ok(())

@@ -16,14 +16,20 @@ pub const fn member_id(node: u64) -> MemberId {
 
 /// The data of an entry.
 ///
-/// This wraps `Bytes`, and adds the `Display` that openraft requires. `Display` shows only the length.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// This wraps `Bytes`, and adds the `Display` that openraft requires. `Display` and `Debug` show only the length, because openraft logs them.
+#[derive(Clone, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Payload(pub Bytes);
 
 impl fmt::Display for Payload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} bytes", self.0.len())
+    }
+}
+
+impl fmt::Debug for Payload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Payload({self})")
     }
 }
 

@@ -321,7 +321,7 @@ async fn heartbeat<C: RaftTypes>(
     alarm: &mut Alarm,
     within: Duration,
 ) -> Result<Outcome<Nine<C>>, Fault<C::NodeId>> {
-    let encoded = target.link.codec.append(MessageType::HEARTBEAT, without_entries(request));
+    let encoded = target.link.encode_append(MessageType::HEARTBEAT, without_entries(request));
     let message = encoded.map(|it| it.message);
     match target.call_with(alarm, message, within, Codec::read_append_answer).await?.1 {
         Outcome::Accepted(last) if last != request.prev_log_id => Err(target.broken(MISFIT)),

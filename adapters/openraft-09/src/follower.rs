@@ -7,7 +7,7 @@ use openraft::Raft;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use raftwire::buf::Charge;
 use raftwire::raftpb::{Message, MessageType};
-use raftwire_openraft_core::internal::{Caller, Link, Outcome, Place, Received, failure};
+use raftwire_openraft_core::internal::{Caller, Link, Outcome, Place, Received, STOPPED, failure};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -90,7 +90,7 @@ impl<C: RaftTypes> Shared<C> {
             (Ok(AppendEntriesResponse::Conflict), Some(prev)) => Outcome::Conflict(prev),
             (Ok(AppendEntriesResponse::HigherVote(vote)), _) => Outcome::HigherVote(vote),
             (Ok(other), _) => return link.answer(caller, failure(other)),
-            (Err(error), _) => return link.answer(caller, failure(error)),
+            (Err(_), _) => return link.answer(caller, failure(STOPPED)),
         };
         link.answer_append(caller, 1, &outcome);
     }

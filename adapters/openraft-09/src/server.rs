@@ -9,7 +9,9 @@ use openraft::raft::{VoteRequest, VoteResponse};
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::transport::{Event, MessageHandler, SnapshotReader};
 use raftwire::{GroupId, MemberId};
-use raftwire_openraft_core::internal::{ANSWER, Ballot, Caller, Link, Place, failure, not_valid};
+use raftwire_openraft_core::internal::{
+    ANSWER, Ballot, Caller, Link, Place, STOPPED, failure, not_valid,
+};
 use std::io;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -36,7 +38,7 @@ impl<C: RaftTypes, S> Server<C, S> {
                 link.codec.vote_answer(Ballot { vote, last, flag })
             };
             let response = raft.vote(request).await;
-            link.answer(caller, response.map_or_else(failure, answer));
+            link.answer(caller, response.map_or_else(|_| failure(STOPPED), answer));
         });
     }
 }

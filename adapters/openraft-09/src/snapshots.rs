@@ -13,7 +13,7 @@ use openraft::raft::InstallSnapshotRequest;
 use openraft::{Raft, Snapshot, Vote};
 use raftwire::raftpb::Message;
 use raftwire::transport::SnapshotBody;
-use raftwire_openraft_core::internal::{Ballot, BoxFuture, Codec, Fault, Host, Target};
+use raftwire_openraft_core::internal::{Ballot, BoxFuture, Codec, Fault, Host, STOPPED, Target};
 use std::io::{self, Read, SeekFrom};
 use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncSeek, AsyncSeekExt, AsyncWrite};
@@ -191,7 +191,7 @@ where
     let own = match raft.install_snapshot(piece).await {
         Ok(response) => response.vote,
         Err(RaftError::APIError(_)) => return Ok(None),
-        Err(RaftError::Fatal(error)) => return Err(io::Error::other(error)),
+        Err(RaftError::Fatal(_)) => return Err(io::Error::other(STOPPED)),
     };
     if !is_higher(&own, &vote) {
         *received = (id, end);
@@ -233,7 +233,7 @@ impl<C: RaftTypes<SnapshotData: SnapshotData>> Snapshots<C> for Full {
         let raft = raft.clone();
         Ok(Box::pin(async move {
             let installed = raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;
-            Ok(Some(installed.map_err(io::Error::other)?.vote))
+            Ok(Some(installed.map_err(|_| io::Error::other(STOPPED))?.vote))
         }))
     }
 }

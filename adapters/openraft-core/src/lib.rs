@@ -27,7 +27,8 @@
 //! |---|---|---|
 //! | a value that is not `Bytes`, even a `Vec<u8>` | whenever it is encoded or decoded | A [`Format`] only borrows the value that it encodes, and a decoded value owns its memory. |
 //! | a field of type `Bytes` | whenever [`Prost`] decodes it | A small field would keep its whole command alive. |
-//! | a command that is not `Bytes`, by encoding and decoding | before a `Forwarder` writes it | An entry that followers cannot decode would stop the replication. |
+//! | a command that is not `Bytes`, by encoding and decoding | before a `Forwarder` writes it | An entry that the leader cannot send would cause an election. |
+//! | a command in the format `Serde` or `Postcard`, by decoding and encoding | once for all followers, when the leader sends it | `client_write` checks nothing, and the followers must apply the leader's command. |
 //! | a command of up to 4 KiB, in the same way | again if [`Packing`] joins it with others | Commands that pass the check alone may fail together. |
 //! | an encoded command for the leader | if its format writes into a pooled buffer | A slow call would occupy that buffer. Copies of up to 2 KiB share an allocation. |
 //! | a forwarded command of up to 16 KiB | if it joins a batch | The request of a call is one buffer. A larger command gets its own call. |
@@ -88,5 +89,7 @@ pub mod internal {
     pub use crate::wire::forwarded::ReadMark;
     pub use crate::wire::id::{NodeId, member_id};
     pub use crate::wire::release::{Content, Leader, Release};
-    pub use crate::wire::{ANSWER, Ballot, Codec, Meta, Nodes, Refusal, failure, not_valid};
+    pub use crate::wire::{
+        ANSWER, Ballot, Codec, Meta, Nodes, Refusal, STOPPED, failure, not_valid,
+    };
 }

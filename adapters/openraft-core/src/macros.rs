@@ -187,6 +187,8 @@ macro_rules! define_traits {
                 fn address(&self) -> &str;
 
                 /// Returns the rest of the node. By default there is none.
+                ///
+                /// The network refuses to send a node that [`from_parts`](Self::from_parts) does not restore.
                 fn data(&self) -> Vec<u8> {
                     Vec::new()
                 }
@@ -222,7 +224,10 @@ macro_rules! define_traits {
                     address: Box::new(|node| node.address().to_owned()),
                     data: |node| Ok(node.data()),
                     from_parts: |address, data| {
-                        Ok(N::from_parts(address, data).ok_or("from_parts refuses it")?)
+                        let has_data = !data.is_empty();
+                        let node = N::from_parts(address, data).ok_or("from_parts refuses it")?;
+                        let is_whole = !has_data || !node.data().is_empty();
+                        Ok(is_whole.then_some(node).ok_or("its type here has no data")?)
                     },
                 }
             }

@@ -233,3 +233,43 @@ proptest! {
         );
     }
 }
+
+#[test]
+fn a_node_that_would_lose_a_field_is_neither_sent_nor_read() {
+    /// Its `NodeAddress` forgets the zone.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+    struct Zoned(String, u8);
+    impl crate::NodeAddress for Zoned {
+        fn address(&self) -> &str {
+            &self.0
+        }
+
+        fn from_parts(address: String, _: Vec<u8>) -> Option<Self> {
+            Some(Self(address, 0))
+        }
+    }
+    openraft::declare_raft_types!(Own: D = Payload, R = (), Node = Zoned);
+    let (commands, ids) = (Coder::of::<Raw>(), Coder::of::<Raw>());
+    let own = Codec::<Ten<Own>> { commands, ids, nodes: crate::types::nodes() };
+    let send = |zone| {
+        let nodes = BTreeMap::from([(2, Zoned("a:1".into(), zone))]);
+        let payload = EntryPayload::Membership(Membership::new(vec![[2].into()], nodes).unwrap());
+        let entries = vec![Entry { log_id: id(2, 2, 0), payload }];
+        let vote = Vote::new_committed(2, 2);
+        let request =
+            AppendEntriesRequest::<Own> { vote, prev_log_id: None, entries, leader_commit: None };
+        own.append(MessageType::APP, append(&request)).map(drop).map_err(|it| it.to_string())
+    };
+    send(0).unwrap();
+    assert!(send(7).unwrap_err().contains("node 2: it would arrive as another value"));
+
+    let with_data = write(&append_of(&[(2, 2); 5], None));
+    let error = own.read_append(MemberId(2), with_data).map(drop).unwrap_err();
+    assert!(error.to_string().contains("its type here has no data"), "{error}");
+}
+
+#[test]
+fn a_payload_prints_only_its_length() {
+    assert_eq!(format!("{0} {0:?}", Payload("secret".into())), "6 bytes Payload(6 bytes)");
+}

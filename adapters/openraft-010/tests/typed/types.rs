@@ -160,8 +160,8 @@ async fn a_command_that_cannot_be_encoded_or_decoded_is_an_error_that_names_the_
     let mut network = host(1).network_with::<Types, Bytes, _>(GroupId(0), Faulty);
     let mut client = network.new_client(2, &BasicNode::new(follower.host.url())).await;
     for (command, reason) in [
-        (Command::Delete("color".into()), "node 2: cannot encode entry 0: too hard"),
         (put("color", "blue"), "node 2: the request is not valid: cannot decode entry 0"),
+        (Command::Delete("color".into()), "node 2: cannot encode entry 0: the format"),
     ] {
         let log_id = LogId::new(LeaderId { term: 1, node_id: 1 }, 0);
         let entries = vec![Entry { log_id, payload: EntryPayload::Normal(command) }];

@@ -1,5 +1,6 @@
 //! How an application's types become bytes.
 
+mod fault;
 #[cfg(feature = "postcard")]
 mod postcard;
 mod protobuf;
@@ -8,11 +9,15 @@ mod spares;
 mod stored;
 #[cfg(feature = "serde")]
 mod tagged;
+#[cfg(test)]
+#[cfg(feature = "postcard")]
+mod tests;
 
 #[cfg(feature = "postcard")]
 pub use self::postcard::Postcard;
 use crate::error::{Error, ErrorKind};
 use bytes::{Bytes, BytesMut};
+use fault::Fault;
 pub use protobuf::Prost;
 pub(crate) use spares::{CommandEncoder, SPARES};
 use std::fmt;
@@ -26,6 +31,9 @@ pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 ///
 /// [`Raw`], [`Prost`], `Serde` and `Postcard` are ready-made. For another format, implement this trait on a type without fields.
 /// All nodes of a group must use the same format.
+///
+/// The network sees no loss in a format of your own. So let `encode` fail for a value that `decode` would change, and let
+/// `decode` fail for an unknown field.
 #[diagnostic::on_unimplemented(
     message = "the format `{Self}` cannot encode `{T}`",
     note = "`Serde` needs Serialize and Deserialize, and `Prost` needs Message and Default",
@@ -36,7 +44,7 @@ pub trait Format<T> {
     ///
     /// # Errors
     ///
-    /// The call that carries the value fails with the error's text.
+    /// The call that carries the value fails. Its error names the format and the type, but omits your text, which may quote the value.
     fn encode(value: &T) -> Result<Bytes, BoxError>;
 
     /// Returns the value in `bytes`, which come from the network.
@@ -45,7 +53,7 @@ pub trait Format<T> {
     ///
     /// # Errors
     ///
-    /// The sender gets the error's text.
+    /// The sender gets an error, as for [`encode`](Self::encode).
     fn decode(bytes: Bytes) -> Result<T, BoxError>;
 
     /// Appends the bytes of [`encode`](Self::encode) to a buffer, if the format has to write them.
@@ -53,7 +61,7 @@ pub trait Format<T> {
     #[doc(hidden)]
     const WRITE: Option<Write<T>> = None;
 
-    /// Appends the encoding of a value for the leader, and returns the value decoded from it.
+    /// Appends the encoding of a value, and returns the value decoded from it.
     ///
     /// Fails if the value would arrive changed. A format needs this check only if that depends on the type's own code.
     #[doc(hidden)]
@@ -78,7 +86,7 @@ pub struct RoundTrip<T> {
 type Check<T> = fn(&T, &mut BytesMut) -> Result<RoundTrip<T>, BoxError>;
 type Write<T> = fn(&T, &mut BytesMut) -> Result<(), BoxError>;
 
-/// The functions of a format for one type.
+/// The functions of a format for one type. Their errors have no value of the application.
 #[doc(hidden)]
 pub struct Coder<T> {
     pub encode: fn(&T) -> Result<Bytes, BoxError>,
@@ -92,8 +100,8 @@ impl<T> Coder<T> {
     #[must_use]
     pub const fn of<F: Format<T>>() -> Self {
         Self {
-            encode: F::encode,
-            decode: F::decode,
+            encode: |value| F::encode(value).map_err(Fault::of_format::<F, T>),
+            decode: |bytes| F::decode(bytes).map_err(Fault::of_format::<F, T>),
             write: F::WRITE,
             check: F::CHECK,
             is_bytes: F::IS_BYTES,
@@ -111,12 +119,10 @@ impl<T> Coder<T> {
 
     /// Encodes a command for the leader, unless it would arrive changed. The bytes may occupy a spare buffer.
     pub(crate) fn for_leader(&self, command: &T) -> Result<Bytes, Error> {
-        let mut encoder = SPARES.encoder(*self);
-        let checked = self.check.map(|_| encoder.check(command).map(|it| it.0));
-        checked.unwrap_or_else(|| encoder.encode(command)).map_err(cannot_encode)
+        SPARES.encoder(*self).encode_checked(command).map_err(cannot_encode)
     }
 
-    /// Encodes a value.
+    /// Encodes a value, unless it would arrive changed.
     ///
     /// # Errors
     ///
@@ -206,7 +212,7 @@ impl Format<Bytes> for Raw {
 
 raw!(Vec<u8>: |value| value.clone().into(), |bytes| bytes.to_vec());
 raw!(String: |value| value.clone().into(), |bytes| str::from_utf8(&bytes)?.to_owned());
-raw!((): |_value| Bytes::new(), |bytes| bytes.is_empty().ok_or("expected no bytes")?);
+raw!((): |_value| Bytes::new(), |bytes| bytes.is_empty().ok_or_else(|| Fault::new("expected no bytes"))?);
 // Decimal digits are the same for all sizes of integers.
 raw!(
     u8, u16, u32, u64, u128, usize, i8, i16, i32, i64, i128, isize:
@@ -219,11 +225,12 @@ raw!(
 /// Unlike JSON, it also keeps `Some(None)`, NaN and keys of any type. A `Vec<u8>` grows by less than 1 %. A value may be
 /// nested 256 levels deep, and a `Some` or a newtype counts as a quarter of a level.
 ///
-/// Some values change in every format, such as an untagged variant that an earlier variant also accepts. `Forwarder::write` and
-/// `Network::check` refuse such a command. `encode` does not.
+/// Some values change in every format, such as an untagged variant that an earlier variant also accepts. The network
+/// refuses to send such a value. `encode` does not.
 ///
-/// It refuses a field or a variant that the type does not know. A field that the type reads is known, also if it has an `alias` or
-/// `skip_serializing_if`. The exception is such a field in a flattened `Option`, if the struct writes no other field.
+/// It refuses a field or a variant that the type does not know, also with `#[serde(other)]`. A field that the type reads is known,
+/// also if it has an `alias` or `skip_serializing_if`.
+/// The exception is such a field in a flattened `Option`, if the struct writes no other field.
 #[cfg(feature = "serde")]
 #[derive(Clone, Copy, Debug)]
 pub struct Serde;
@@ -239,33 +246,5 @@ impl<T: serde::Serialize + serde::de::DeserializeOwned> Format<T> for Serde {
 
     fn decode(bytes: Bytes) -> Result<T, BoxError> {
         Ok(tagged::decode(&bytes, tagged::DEPTH_MAX)?)
-    }
-}
-
-#[cfg(all(test, feature = "serde"))]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_leader_refuses_a_command_that_it_cannot_pass_on() {
-        #[derive(Debug, serde::Serialize, serde::Deserialize)]
-        enum Command {
-            #[serde(rename(serialize = "Set"))]
-            Put,
-        }
-        let bytes = Serde::encode(&"Put".to_owned()).unwrap();
-        let error = Coder::<Command>::of::<Serde>().at_leader(bytes).unwrap_err().to_string();
-        assert!(error.contains("cannot read it again: unknown variant `Set`"), "{error}");
-    }
-
-    #[test]
-    fn values_that_share_a_buffer_keep_their_bytes() {
-        let values = (0..300).map(|count| "raftwire".repeat(count * count % 700));
-        let values: Vec<String> = values.collect();
-        for coder in [Coder::of::<Serde>(), Coder::of::<Prost>(), Coder::of::<Raw>()] {
-            let mut encoder = SPARES.encoder(coder);
-            let shared: Vec<_> = values.iter().map(|it| encoder.encode(it).unwrap()).collect();
-            assert!(values.iter().map(|it| (coder.encode)(it).unwrap()).eq(shared));
-        }
     }
 }

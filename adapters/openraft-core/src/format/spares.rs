@@ -40,6 +40,7 @@ impl Spares {
             capacity: 0,
             written: 0,
             last_length: 0,
+            scratch_bytes: 0,
         }
     }
 
@@ -83,6 +84,8 @@ pub(crate) struct CommandEncoder<'a, T> {
     capacity: usize,
     written: usize,
     last_length: usize,
+    /// The most room that a check has used behind its command. The next command reuses that room.
+    scratch_bytes: usize,
 }
 
 impl<T> CommandEncoder<'_, T> {
@@ -92,13 +95,19 @@ impl<T> CommandEncoder<'_, T> {
         Ok(self.append(|buffer| write(command, buffer))?.0)
     }
 
-    /// Encodes a command for the leader, and decodes it again.
+    /// Encodes a command, unless it would arrive changed.
+    #[inline]
+    pub(crate) fn encode_checked(&mut self, command: &T) -> Result<Bytes, BoxError> {
+        if self.coder.check.is_some() { Ok(self.check(command)?.0) } else { self.encode(command) }
+    }
+
+    /// Encodes a command, and decodes it again.
     ///
     /// Returns the bytes and the decoded copy. Fails if the format cannot represent the command.
     pub(crate) fn check(&mut self, command: &T) -> Result<(Bytes, RoundTrip<T>), BoxError> {
         if let Some(check) = self.coder.check {
             let checked = self.append(|buffer| check(command, buffer))?;
-            self.written += checked.1.scratch_bytes;
+            self.scratch_bytes = self.scratch_bytes.max(checked.1.scratch_bytes);
             return Ok(checked);
         }
         let bytes = self.encode(command)?;
@@ -112,9 +121,10 @@ impl<T> CommandEncoder<'_, T> {
         write: impl FnOnce(&mut BytesMut) -> Result<U, BoxError>,
     ) -> Result<(Bytes, U), BoxError> {
         let mut buffer = self.buffer.take().unwrap_or_else(|| self.first_buffer());
-        if self.written > self.capacity && buffer.capacity() < self.last_length {
+        let needed = self.last_length + self.scratch_bytes;
+        if self.written > self.capacity && buffer.capacity() < needed {
             // Temporary buffers double in size. Otherwise each large command would allocate its own.
-            buffer = BytesMut::with_capacity(self.written);
+            buffer = BytesMut::with_capacity(self.written + self.scratch_bytes);
         }
         let result = write(&mut buffer)?;
         self.last_length = buffer.len();
@@ -133,7 +143,9 @@ impl<T> CommandEncoder<'_, T> {
 impl<T> Drop for CommandEncoder<'_, T> {
     fn drop(&mut self) {
         match self.buffer.take() {
-            Some(rest) => self.spares.give_back(rest, self.capacity, self.written),
+            Some(rest) => {
+                self.spares.give_back(rest, self.capacity, self.written + self.scratch_bytes)
+            }
             None if self.capacity > 0 => self.spares.lock().bytes -= self.capacity,
             None => {}
         }

@@ -27,11 +27,12 @@ impl Serde {
     /// Decodes the bytes of [`save`](Self::save).
     ///
     /// The first of those bytes is below 32. So a store can tell them from JSON.
+    /// Unlike the network, this accepts a variant that `#[serde(other)]` takes, so that an old log opens.
     ///
     /// # Errors
     ///
     /// The bytes are invalid, or have a field or a variant that `T` lacks.
     pub fn load<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> std::io::Result<T> {
-        tagged::decode(bytes, tagged::STORED_DEPTH_MAX).map_err(std::io::Error::other)
+        tagged::load(bytes).map_err(std::io::Error::other)
     }
 }

@@ -8,7 +8,7 @@ use crate::format::BoxError;
 use crate::host::Host;
 use crate::host::calls::{Calls, Kind};
 use crate::host::groups::Group;
-use crate::wire::append::{Append, Encoded, Outcome, Received};
+use crate::wire::append::{Append, Encoded, Outcome, Received, Unsendable, next_index};
 use crate::wire::recent::Recent;
 use crate::wire::release::Release;
 use crate::wire::{self, Codec, Meta};
@@ -47,6 +47,8 @@ pub struct Link<R: Release> {
     pub(crate) replica: OnceLock<Replica<R>>,
     places: Places,
     pub(crate) recent: Mutex<Recent<R>>,
+    /// The last entry that this node could not send, and the term in which it led.
+    unsendable: Mutex<Option<(Option<u64>, Unsendable)>>,
     pub(crate) is_served: AtomicBool,
     /// Whether the log keeps enough entries for a straggler.
     pub(crate) may_defer: AtomicBool,
@@ -78,6 +80,7 @@ impl<R: Release> Link<R> {
             replica: OnceLock::new(),
             places: Places::new(),
             recent: Mutex::new(Recent::new()),
+            unsendable: Mutex::default(),
             is_served: AtomicBool::new(false),
             may_defer: AtomicBool::new(false),
             commits: Mutex::default(),
@@ -124,8 +127,33 @@ impl<R: Release> Link<R> {
         self.recent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Encodes an append for one follower, and shares that work with the others.
-    pub(crate) fn encode_append(
+    /// Encodes an append or a heartbeat for one follower.
+    ///
+    /// An entry that cannot be sent would stop all commits for good. So this leader then sends nothing more in its term.
+    /// The followers elect another leader, which replaces the entry.
+    pub fn encode_append(
+        self: &Arc<Self>,
+        message_type: MessageType,
+        append: Append<'_, R>,
+    ) -> Result<Encoded, BoxError> {
+        let (term, committed) = (R::split_vote(append.vote).0.term, next_index::<R>(append.commit));
+        let unsendable = || self.unsendable.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, entry)) =
+            unsendable().as_ref().filter(|it| it.0 == term && it.1.index >= committed)
+        {
+            return Err(entry.clone().into());
+        }
+        self.encode_once(message_type, append).inspect_err(|error| {
+            if let Some(entry) =
+                error.downcast_ref::<Unsendable>().filter(|it| it.index >= committed)
+            {
+                *unsendable() = Some((term, entry.clone()));
+            }
+        })
+    }
+
+    /// Shares the work for an append with the other followers.
+    fn encode_once(
         self: &Arc<Self>,
         message_type: MessageType,
         append: Append<'_, R>,
@@ -133,8 +161,12 @@ impl<R: Release> Link<R> {
         let last = append.entries.last().filter(|_| !R::data_coder(self.codec.commands).is_bytes);
         let is_single = append.entries.len() == 1;
         // The lock is held during encoding, so that the task for a second follower waits and then reuses the result.
-        let mut recent = last.and_then(|last| Some(self.recent()).filter(|it| it.concerns(last)));
-        let encoded = self.codec.append_with(message_type, append, recent.as_deref_mut());
+        let recent = last.map(|last| (self.recent(), last));
+        let is_checked =
+            is_single && recent.as_ref().is_some_and(|(it, last)| it.has_checked(last));
+        let mut recent = recent.and_then(|(it, last)| it.concerns(last).then_some(it));
+        let encoded =
+            self.codec.append_with(message_type, append, recent.as_deref_mut(), is_checked);
         if recent.is_some_and(|mut it| it.needs_timer(is_single)) {
             let link = Arc::downgrade(self);
             self.host.runtime.spawn(async move {

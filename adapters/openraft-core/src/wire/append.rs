@@ -32,6 +32,7 @@ use crate::format::{BoxError, CommandEncoder, SPARES};
 use raftwire::MemberId;
 use raftwire::raftpb::{Entry, EntryType, Message, MessageType, RaftMessage};
 use std::borrow::Cow;
+use std::fmt;
 
 /// A request is divided after this many bytes, so that the follower works while the rest is on its way.
 pub const REQUEST_BYTES: usize = 1 << 20;
@@ -60,6 +61,21 @@ pub struct Encoded {
     pub count: usize,
     pub bytes: usize,
 }
+
+/// The error for an entry that cannot be encoded, or would arrive changed.
+#[derive(Clone, Debug)]
+pub(crate) struct Unsendable {
+    pub(crate) index: u64,
+    cause: String,
+}
+
+impl fmt::Display for Unsendable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "cannot encode entry {}: {}", self.index, self.cause)
+    }
+}
+
+impl std::error::Error for Unsendable {}
 
 /// An append or a heartbeat that has arrived.
 #[derive(Debug)]
@@ -106,21 +122,27 @@ impl<R: Release> Codec<R> {
         message_type: MessageType,
         append: Append<'_, R>,
     ) -> Result<Encoded, BoxError> {
-        self.append_with(message_type, append, None)
+        self.append_with(message_type, append, None, false)
     }
 
+    /// `is_checked` tells that the commands are known to arrive unchanged. An error of an entry is an [`Unsendable`].
     pub(crate) fn append_with(
         &self,
         message_type: MessageType,
         Append { vote, prev, entries, commit }: Append<'_, R>,
         mut recent: Option<&mut Recent<R>>,
+        is_checked: bool,
     ) -> Result<Encoded, BoxError> {
         // A dropped message returns its list to this pool.
         let room = entries.len().min(ENTRIES_MAX);
         let mut list = if room == 0 { Vec::new() } else { Message::vec_pool().take(room) };
         let (mut bytes, mut commands) = (0, SPARES.encoder(R::data_coder(self.commands)));
         for entry in entries {
-            let mut encode = || self.entry(entry, &mut commands);
+            let mut encode = || -> Result<_, BoxError> {
+                let index = R::split_log_id(&R::entry_id(entry)).1;
+                let encoded = self.entry(entry, &mut commands, is_checked);
+                Ok(encoded.map_err(|it| Unsendable { index, cause: it.to_string() })?)
+            };
             let entry = match &mut recent {
                 Some(recent) => recent.take(&R::entry_id(entry), encode)?,
                 None => encode()?,
@@ -180,16 +202,15 @@ impl<R: Release> Codec<R> {
         &self,
         entry: &R::Entry,
         commands: &mut CommandEncoder<'_, R::Data>,
+        is_checked: bool,
     ) -> Result<Entry, BoxError> {
         let (log_id, content) = (R::entry_id(entry), R::content(entry));
         let (leader, index) = R::split_log_id(&log_id);
         let (entry_type, data) = match content {
             Content::Blank => (EntryType::NORMAL, None),
-            Content::Command(command) => {
-                let data = commands.encode(command);
-                let data = data.map_err(|error| format!("cannot encode entry {index}: {error}"))?;
-                (Self::DATA_TYPE, Some(data))
-            }
+            Content::Command(it) if is_checked => (Self::DATA_TYPE, Some(commands.encode(it)?)),
+            // The application may have passed the command to its raft without a check.
+            Content::Command(it) => (Self::DATA_TYPE, Some(commands.encode_checked(it)?)),
             Content::Membership(it) => (EntryType::CONF_CHANGE_V2, encode(&self.members(&it)?)),
         };
         Ok(Entry { entry_type, term: term(&leader)?, index: index.saturating_add(1), data })

@@ -36,8 +36,11 @@ use std::fmt::{self, Display};
 /// The type of all answers.
 pub const ANSWER: MessageType = MessageType::APP_RESP;
 
-/// The text of a failure is cut after this many characters. A decoder may quote its whole input.
+/// The text of a failure is cut after this many characters.
 const FAILURE_CHARS_MAX: usize = 4096;
+
+/// The text for each error of a raft that gets a request. openraft's own text may have the values in an error of the store.
+pub const STOPPED: &str = "its raft has stopped: the log of that node tells why";
 
 /// Writes and reads the messages of one group, with the application's formats.
 pub struct Codec<R: Release> {
@@ -128,8 +131,8 @@ impl<R: Release> Codec<R> {
     {
         let nodes = Nodes {
             address: Box::new(address),
-            data: |node: &R::Node| F::encode(node).map(Into::into),
-            from_parts: |_, data| <F as Format<R::Node>>::decode(data.into()),
+            data: |node: &R::Node| (Coder::of::<F>().encode)(node).map(Into::into),
+            from_parts: |_, data| (Coder::<R::Node>::of::<F>().decode)(data.into()),
         };
         Self { commands: Coder::of::<F>(), ids: Coder::of::<F>(), nodes }
     }

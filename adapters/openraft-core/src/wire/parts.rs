@@ -72,7 +72,7 @@ impl<R: Release> Codec<R> {
     pub(super) fn members(&self, membership: &R::Membership) -> Result<Members, BoxError> {
         let mut members = Members::default();
         if let Some(coder) = R::OWN_MEMBERSHIP {
-            let own = (coder.encode)(membership);
+            let own = coder.encode_checked(membership);
             let own = own.map_err(|error| format!("cannot encode a membership: {error}"))?;
             return Ok(Members { own: Some(own.into()), ..members });
         }
@@ -87,12 +87,27 @@ impl<R: Release> Codec<R> {
             members.configs.push(voters);
         }
         for (id, node) in R::nodes(membership) {
-            let data =
-                (self.nodes.data)(node).map_err(|it| format!("cannot encode node {id}: {it}"))?;
-            let (id, name) = self.id(Some(id))?;
-            members.nodes.push(Node { id, address: self.address(node), data, name });
+            let node =
+                self.node(id, node).map_err(|it| format!("cannot encode node {id}: {it}"))?;
+            members.nodes.push(node);
         }
         Ok(members)
+    }
+
+    /// Fails if the id or the node would arrive changed. Both have `PartialEq`, so this works with any format.
+    fn node(&self, id: &R::Id, node: &R::Node) -> Result<Node, BoxError> {
+        let (address, data) = (self.address(node), (self.nodes.data)(node)?);
+        let (number, name) = self.id(Some(id))?;
+        if self.read_id(number, name.clone())?.as_ref() != Some(id)
+            || (self.nodes.from_parts)(address.clone(), data.clone())? != *node
+        {
+            return Err(
+                "it would arrive as another value: its format, or `data` and `from_parts` \
+                        of `NodeAddress`, must keep all its fields"
+                    .into(),
+            );
+        }
+        Ok(Node { id: number, address, data, name })
     }
 
     pub(super) fn read_members(&self, members: Members) -> Result<R::Membership, BoxError> {

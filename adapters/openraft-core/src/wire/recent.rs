@@ -8,12 +8,15 @@ use std::collections::VecDeque;
 /// The size limit of this cache. For a follower that lags by more, the leader encodes the entries again.
 const BYTES_MAX: usize = 2 << 20;
 
-/// A single entry below this size does not start the cache's expiry timer. The leader encodes it again for each follower.
+/// A single entry below this size does not start the cache's expiry timer. The leader encodes it again for each follower,
+/// but checks it only once.
 const LONE_BYTES_MIN: usize = 4 << 10;
 
 pub(crate) struct Recent<R: Release> {
     /// Entries with consecutive indexes, each with its log id and the number of followers that have not taken it.
     entries: VecDeque<(R::LogId, Entry, usize)>,
+    /// The last single entry that was too small to keep.
+    lone: Option<R::LogId>,
     /// The index after the newest entry so far.
     end: u64,
     bytes: usize,
@@ -24,12 +27,24 @@ pub(crate) struct Recent<R: Release> {
 
 impl<R: Release> Recent<R> {
     pub(crate) const fn new() -> Self {
-        Self { entries: VecDeque::new(), end: 0, bytes: 0, followers: 0, will_expire: false }
+        Self {
+            entries: VecDeque::new(),
+            lone: None,
+            end: 0,
+            bytes: 0,
+            followers: 0,
+            will_expire: false,
+        }
     }
 
     /// Returns whether an append that ends with this entry may find entries here, or add some.
     pub(crate) fn concerns(&self, last: &R::Entry) -> bool {
         self.followers > 1 && R::split_log_id(&R::entry_id(last)).1 >= self.start()
+    }
+
+    /// Returns whether this entry has passed the check for another follower, and was not kept.
+    pub(crate) fn has_checked(&self, entry: &R::Entry) -> bool {
+        self.lone.as_ref() == Some(&R::entry_id(entry))
     }
 
     /// Returns the encoded entry with this log id. Calls `encode` only if the entry is not cached.
@@ -64,6 +79,7 @@ impl<R: Release> Recent<R> {
     #[inline]
     pub(crate) fn needs_timer(&mut self, is_single: bool) -> bool {
         if !self.will_expire && is_single && self.bytes < LONE_BYTES_MIN {
+            self.lone = self.entries.front().map(|it| it.0.clone());
             self.pop();
         }
         !self.entries.is_empty() && !std::mem::replace(&mut self.will_expire, true)
@@ -81,7 +97,7 @@ impl<R: Release> Recent<R> {
     /// Call this when a replication begins. The log may be shorter than before, or belong to a new raft with the same log ids.
     pub(crate) fn restart(&mut self) {
         self.clear();
-        self.end = 0;
+        (self.end, self.lone) = (0, None);
     }
 
     fn start(&self) -> u64 {

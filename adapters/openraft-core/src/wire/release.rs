@@ -35,7 +35,7 @@ impl<C, M> Content<C, M> {
 /// The types of one application with one release. A function returns `None` if its parts are not valid.
 pub trait Release: 'static {
     type Id: NodeId;
-    type Node;
+    type Node: PartialEq;
     type Command: Send;
     type Vote: Clone;
     type LogId: Clone + Ord + Send + Sync;

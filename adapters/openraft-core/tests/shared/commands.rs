@@ -1,8 +1,15 @@
 //! A command arrives as it left, or is refused.
 
 use super::cluster::{MINUTE, Node, group, host};
-use crate::adapter::{ErrorKind, Format, GroupId, Serde, member_of};
+use super::lines::Lines;
+use super::simulated::{MS, cluster};
+use crate::adapter::{BoxError, ErrorKind, Format, GroupId, Serde, member_of};
 use crate::store::{Command, Odd, Value};
+use bytes::{Bytes, BytesMut};
+use raftwire_openraft_core::internal::RoundTrip;
+use raftwire_testkit::links::Links;
+use std::cell::Cell;
+use tokio::time::{sleep, timeout};
 
 async fn assert_all_show(nodes: &[Node], odd: &Odd) {
     for node in nodes {
@@ -59,4 +66,73 @@ async fn the_leader_applies_a_checked_command_as_its_followers_do() {
     assert_all_show(&nodes, &Odd::Local { is_marked: false }).await;
     nodes[0].forwarder.write(Command::Show(Odd::Local { is_marked: true })).await.unwrap();
     assert_all_show(&nodes, &Odd::Local { is_marked: false }).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unchecked_command_that_would_change_does_not_commit_and_the_group_goes_on() {
+    for count in [3, 5] {
+        for odd in [Odd::Set { value: Value::Large(1) }, Odd::Wide { number: 1 }] {
+            Lines::collect();
+            let nodes = cluster(&Links::new(1000, MS), count, Serde).await;
+            let written = timeout(MINUTE, nodes[0].raft.client_write(Command::Show(odd))).await;
+            written.expect("another leader replaces the entry").unwrap_err();
+            assert!(Lines::count("cannot replicate to a node", "cannot encode entry") > 0);
+            for node in &nodes {
+                node.put("color", "blue").await;
+                assert_eq!(node.get("shown").await, None, "node {}", node.id);
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_learner_gets_no_command_that_would_change() {
+    let links = Links::new(1000, MS);
+    let leader = cluster(&links, 1, Serde).await.remove(0);
+    leader.raft.client_write(Command::Show(Odd::Set { value: Value::Large(1) })).await.unwrap();
+    let learner = super::simulated::start(&links, 2, openraft::Config::default()).await;
+    leader.add_learner(2).await;
+    sleep(5000 * MS).await;
+    leader.put("color", "blue").await;
+    assert_eq!(learner.pairs().get("shown"), None);
+}
+
+thread_local! {
+    static CHECKS: Cell<u64> = const { Cell::new(0) };
+}
+
+/// `Serde`, which counts its checks.
+#[derive(Clone, Copy)]
+struct Counted;
+
+impl Format<Command> for Counted {
+    const WRITE: Option<Write> = <Serde as Format<Command>>::WRITE;
+    const CHECK: Option<Check> = Some(|command, out| {
+        CHECKS.set(CHECKS.get() + 1);
+        <Serde as Format<Command>>::CHECK.unwrap()(command, out)
+    });
+
+    fn encode(command: &Command) -> Result<Bytes, BoxError> {
+        Serde::encode(command)
+    }
+
+    fn decode(bytes: Bytes) -> Result<Command, BoxError> {
+        Serde::decode(bytes)
+    }
+}
+
+type Write = fn(&Command, &mut BytesMut) -> Result<(), BoxError>;
+type Check = fn(&Command, &mut BytesMut) -> Result<RoundTrip<Command>, BoxError>;
+
+#[tokio::test(start_paused = true)]
+async fn the_leader_checks_a_command_once_for_all_followers() {
+    let nodes = cluster(&Links::new(1000, MS), 5, Counted).await;
+    for writers in [1, 20] {
+        CHECKS.set(0);
+        nodes[0].write_time(writers, 50).await;
+        sleep(1000 * MS).await;
+        let (checks, writes) = (CHECKS.get(), 50 * writers as u64);
+        println!("{checks} checks for {writes} writes");
+        assert!((writes..=writes + writes / 10).contains(&checks), "{checks} for {writes} writes");
+    }
 }

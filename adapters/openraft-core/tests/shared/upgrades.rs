@@ -34,12 +34,12 @@ impl Format<Command> for Old {
 
 #[tokio::test(start_paused = true)]
 async fn an_old_node_waits_at_a_new_field() {
-    upgrade_with(Command::Append { suffix: Some("?".into()) }, "unknown field `suffix`").await;
+    upgrade_with(Command::Append { suffix: Some("?".into()) }, "unknown field (in ").await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_old_node_waits_at_a_new_variant() {
-    upgrade_with(Command::Clear, "unknown variant `Clear`").await;
+    upgrade_with(Command::Clear, "unknown variant, expected one of Put, Append").await;
 }
 
 /// Upgrades one node after the other, and writes `command` too early.
@@ -95,4 +95,45 @@ async fn keeps_its_leader(nodes: &[Node], term: u64) {
             assert_eq!(node.term().await, term, "node {} after {second} s", node.id);
         }
     }
+}
+
+/// The format of a node whose values are numbers. Its errors quote the value, as those of `serde_json` do.
+#[derive(Clone, Copy)]
+struct Numbers<const IS_OWN: bool>;
+
+impl<const IS_OWN: bool> Format<Command> for Numbers<IS_OWN> {
+    fn encode(command: &Command) -> Result<Bytes, BoxError> {
+        Serde::encode(command)
+    }
+
+    fn decode(bytes: Bytes) -> Result<Command, BoxError> {
+        #[derive(serde::Serialize, serde::Deserialize)]
+        enum Typed {
+            Put { key: String, value: u64 },
+        }
+        if IS_OWN {
+            return Err(format!("{:?}", <Serde as Format<Command>>::decode(bytes)).into());
+        }
+        let Typed::Put { key, value } = Serde::decode(bytes)?;
+        Ok(Command::Put { key, value: value.to_string() })
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_node_logs_a_value_that_it_cannot_decode() {
+    async fn check(format: impl Format<Command>, cause: &str) {
+        Lines::collect();
+        let mut nodes = cluster(&Links::new(1000, MS), 3, Serde).await;
+        nodes[2].restart(format, Store::default()).await;
+        nodes[0].put("hunter2", "hunter2").await;
+        let hasty = nodes[2].forwarder.clone().with_timeout(5000 * MS);
+        let error = hasty.ensure_linearizable().await.unwrap_err();
+        for line in ["cannot replicate to a node", "refused a request of a leader"] {
+            assert!(Lines::count(line, cause) > 0, "{}", Lines::text());
+        }
+        let text = format!("{}{error}{error:?}", Lines::text());
+        assert!(!text.contains("hunter2"), "{text}");
+    }
+    check(Numbers::<false>, "expected u64").await;
+    check(Numbers::<true>, "cannot decode entry").await;
 }

@@ -2,13 +2,15 @@
 
 mod limits;
 
-use super::{BoxError, Check, Format, RoundTrip, Write, tagged};
+use super::{BoxError, Check, Fault, Format, RoundTrip, Write, tagged};
 use bytes::{Bytes, BytesMut};
 use limits::Limited;
 use postcard::{DecodeError, DeserializerError, SerializerError, UnexpectedEnd};
 use serde::{Serialize, de::DeserializeOwned};
+use std::any::type_name;
 use std::cell::Cell;
 use std::convert::Infallible;
+use std::fmt::Display;
 
 /// A value may have `ITEMS_PER_BYTE` fields and items for each encoded byte, plus `FREE_ITEMS`.
 const ITEMS_PER_BYTE: usize = 16;
@@ -21,8 +23,8 @@ const FREE_ITEMS: usize = 64 << 10;
 /// - A type must not have untagged or tagged enums, `flatten`, `skip_serializing_if` or a `serde_json::Value`.
 /// - A large `Vec<u8>` is slower, because each byte is a value. Use `Bytes`.
 ///
-/// `Forwarder::write` and `Network::check` refuse a command that its type cannot read again, or whose copy has other bytes and
-/// another value. A value may be nested 128 levels deep, and a variant with several fields takes two.
+/// The network refuses to send a value that its type cannot read again, or reads as another value.
+/// A value may be nested 128 levels deep, and a variant with several fields takes two.
 #[derive(Clone, Copy, Debug)]
 pub struct Postcard;
 
@@ -31,7 +33,7 @@ impl<T: Serialize + DeserializeOwned> Format<T> for Postcard {
     const CHECK: Option<Check<T>> = Some(check);
 
     fn encode(value: &T) -> Result<Bytes, BoxError> {
-        postcard::to_vec(value).map(Bytes::from).map_err(|error| explain_writing(error, value))
+        postcard::to_vec(value).map(Bytes::from).map_err(explain_writing::<T>)
     }
 
     fn decode(bytes: Bytes) -> Result<T, BoxError> {
@@ -39,51 +41,55 @@ impl<T: Serialize + DeserializeOwned> Format<T> for Postcard {
     }
 }
 
-fn write<T: Serialize + DeserializeOwned>(value: &T, out: &mut BytesMut) -> Result<(), BoxError> {
-    postcard::serialize_with_flavor(value, Appender(out)).map_err(|it| explain_writing(it, value))
+fn write<T: Serialize>(value: &T, out: &mut BytesMut) -> Result<(), BoxError> {
+    postcard::serialize_with_flavor(value, Appender(out)).map_err(explain_writing::<T>)
 }
 
-/// Recovers the text of an error from the value's own `Serialize`. postcard drops that text, and the format `Serde` keeps it.
 #[cold]
-fn explain_writing<T: Serialize + DeserializeOwned>(
-    error: SerializerError<Infallible, Infallible>,
-    value: &T,
-) -> BoxError {
-    match error {
-        SerializerError::Custom(_) => {
-            tagged::encode(value).map_or_else(Into::into, |_| error.into())
-        }
+fn explain_writing<T>(error: SerializerError<Infallible, Infallible>) -> BoxError {
+    fault::<T>(match error {
         SerializerError::SeqLengthUnknown => {
-            "it has `flatten`, or a list of unknown length. Use the format `Serde`".into()
+            "it has `flatten`, or a list of unknown length. Use the format `Serde`"
         }
-        error => error.into(),
-    }
+        _ => "its Serialize fails",
+    })
+}
+
+fn fault<T>(cause: impl Display) -> BoxError {
+    Fault::new(cause).within([type_name::<T>()]).into()
 }
 
 fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, BoxError> {
     let mut reader = postcard::Deserializer::from_bytes(bytes);
     let items_left =
         Cell::new(bytes.len().saturating_mul(ITEMS_PER_BYTE).saturating_add(FREE_ITEMS));
-    let value = T::deserialize(Limited::new(&mut reader, &items_left)).map_err(explain_reading)?;
+    let value =
+        T::deserialize(Limited::new(&mut reader, &items_left)).map_err(explain_reading::<T>)?;
     match reader.finalize()?.len() {
         0 => Ok(value),
-        left => Err(format!("its type does not read the last {left} bytes").into()),
+        left => Err(fault::<T>(format_args!("its type does not read the last {left} bytes"))),
     }
 }
 
 /// Replaces postcard's vague error messages with the likely causes.
 #[cold]
-fn explain_reading(error: DeserializerError<UnexpectedEnd, Infallible>) -> BoxError {
+fn explain_reading<T>(error: DeserializerError<UnexpectedEnd, Infallible>) -> BoxError {
     match error {
-        DeserializerError::Custom(_) => {
-            "it has an unknown variant, an invalid value or too many empty items, or is nested too deeply".into()
+        DeserializerError::Decode(DecodeError::Pop(_)) => {
+            fault::<T>("it ends before its type does")
         }
-        DeserializerError::Decode(DecodeError::Pop(_)) => "it ends before its type does".into(),
-        DeserializerError::Decode(error) => format!("it has an invalid value ({error})").into(),
-        DeserializerError::UnsupportedDeserAny | DeserializerError::UnsupportedDeserIdent | DeserializerError::UnsupportedDeserIgnoredAny => {
-            "its type needs a format with names and types, such as `Serde`".into()
+        // The text is only the name of the error.
+        DeserializerError::Decode(error) => {
+            fault::<T>(format_args!("it has an invalid value ({error})"))
         }
-        error => error.into(),
+        DeserializerError::UnsupportedDeserAny
+        | DeserializerError::UnsupportedDeserIdent
+        | DeserializerError::UnsupportedDeserIgnoredAny => {
+            fault::<T>("its type needs a format with names and types, such as `Serde`")
+        }
+        _ => fault::<T>(
+            "it has an unknown variant, an invalid value or too many empty items, or is nested too deeply",
+        ),
     }
 }
 
@@ -97,9 +103,9 @@ where
     write(&copy, out)?;
     let (is_stable, scratch_bytes) = (out[start..end] == out[end..], out.len() - end);
     out.truncate(end);
-    // The copy of a `HashMap` has another order, and so other bytes.
-    if !is_stable && !tagged::is_same(value, &copy)? {
-        return Err("it would arrive as another value".into());
+    // The bytes prove nothing. The copy of a `HashMap` has others, and a skipped field may move a value without changing them.
+    if !tagged::is_same(value, &copy)? {
+        return Err(fault::<T>("it would arrive as another value"));
     }
     Ok(RoundTrip { copy, is_stable, scratch_bytes })
 }
@@ -191,15 +197,5 @@ mod tests {
         assert!(checked(&Unread(1, 2)).unwrap_err().contains("the last 1 bytes"));
         assert!(checked(&Halved(4)).unwrap_err().contains("another value"));
         assert!(checked(&serde_json::json!(1)).unwrap_err().contains("such as `Serde`"));
-    }
-
-    #[test]
-    fn an_error_of_the_value_keeps_its_text() {
-        let value = std::cell::RefCell::new(7_u8);
-        let _borrowed = value.borrow_mut();
-        for result in [Postcard::encode(&value).map(drop), write(&value, &mut BytesMut::new())] {
-            let error = result.unwrap_err().to_string();
-            assert!(error.contains("already mutably borrowed"), "{error}");
-        }
     }
 }

@@ -98,7 +98,8 @@ impl Serializer for OnlyByte {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{check, decode, write};
+    use super::super::tests::cause;
+    use super::super::{DEPTH_MAX, check, decode, write};
     use super::*;
     use serde::de::SeqAccess;
     use std::collections::VecDeque;
@@ -116,14 +117,15 @@ mod tests {
             let singles = Vec::from_iter(bytes.iter().copied().map(Single));
             let written = write(&(7_u8, &bytes, 9_u8)).unwrap();
             assert_eq!(written, write(&(7_u8, singles, 9_u8)).unwrap());
-            assert_eq!(decode(&written), Ok((7_u8, bytes, 9_u8)));
+            assert_eq!(decode(&written, DEPTH_MAX), Ok((7_u8, bytes, 9_u8)));
             for _ in 0..100 {
                 let mut damaged = written.clone();
                 damaged[random.usize(..written.len().min(12))] = random.u8(..16);
                 damaged.truncate(random.usize(..4 * written.len()));
-                let bulk = decode::<(u8, Vec<u8>, u8)>(&damaged);
-                let single = decode::<(u8, VecDeque<u8>, u8)>(&damaged);
-                assert_eq!(bulk, single.map(|it| (it.0, it.1.into(), it.2)), "{damaged:?}");
+                let bulk = decode::<(u8, Vec<u8>, u8)>(&damaged, DEPTH_MAX);
+                let single = decode::<(u8, VecDeque<u8>, u8)>(&damaged, DEPTH_MAX);
+                let single = single.map(|it| (it.0, it.1.into(), it.2)).map_err(|it| cause(&it));
+                assert_eq!(bulk.map_err(|it| cause(&it)), single, "{damaged:?}");
             }
         }
     }
@@ -152,7 +154,7 @@ mod tests {
         }
 
         let sent = Even(vec![1, 2, 3, 4]);
-        assert_eq!(decode::<Even>(&write(&sent).unwrap()).unwrap().0, [2, 4]);
+        assert_eq!(decode::<Even>(&write(&sent).unwrap(), DEPTH_MAX).unwrap().0, [2, 4]);
         assert!(check(&sent).is_err());
     }
 }

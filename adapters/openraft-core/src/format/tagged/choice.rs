@@ -18,7 +18,7 @@ use super::*;
 use crate::format::RoundTrip;
 use bytes::{Bytes, BytesMut};
 use serde::Serialize;
-use serde::de::{DeserializeOwned, Error as _};
+use serde::de::DeserializeOwned;
 use std::any::type_name;
 use std::mem::discriminant;
 
@@ -39,7 +39,7 @@ pub(in crate::format) fn encode_to(value: &impl Serialize, out: &mut BytesMut) -
     write_to(value, out, DEPTH_MAX).map(drop)
 }
 
-/// Appends the encoding of `value` for the leader, and returns the value decoded from it.
+/// Appends the encoding of `value`, and returns the value decoded from it.
 ///
 /// Fails if the value would arrive changed.
 pub(in crate::format) fn check_to<T: Serialize + DeserializeOwned>(
@@ -49,7 +49,7 @@ pub(in crate::format) fn check_to<T: Serialize + DeserializeOwned>(
     let start = out.len();
     let types = write_to(value, out, DEPTH_MAX)?.types;
     let Choice { reading, .. } = choose::<T>(&out[start..], DEPTH_MAX)
-        .map_err(|error| Error::custom(format_args!("its type cannot read it again: {error}")))?;
+        .map_err(|error| Error::new(format_args!("its type cannot read it again: {error}")))?;
     // Two untagged variants may have the same bytes, so compare the variants too. Only a `Cow` may change its variant.
     let is_twin = reading.may_have_dropped
         && discriminant(value) != discriminant(&reading.value)
@@ -64,10 +64,9 @@ pub(in crate::format) fn check_to<T: Serialize + DeserializeOwned>(
     if is_twin
         || (!is_exact && !is_same(value, &reading.value)? && digest(value)? == digest(value)?)
     {
-        return Err(Error::custom(
-            "it would arrive as another value: look in its type for an untagged variant that an \
-             earlier one accepts, and for a field that is written but not read",
-        ));
+        let cause = "it would arrive as another value: look in its type for an untagged variant \
+                     that an earlier one accepts, and for a field that is written but not read";
+        return Err(Error::new(cause).within([type_name::<T>()]));
     }
     Ok(RoundTrip { copy: reading.value, is_stable: is_exact, scratch_bytes })
 }
@@ -85,14 +84,13 @@ pub(in crate::format) fn write_checked<T: Serialize + DeserializeOwned>(
 ) -> Result<Vec<u8>> {
     let mut bytes = BytesMut::new();
     if write_to(value, &mut bytes, depth_max)?.is_doubtful {
-        let copy = choose::<T>(&bytes, depth_max).map_err(|error| {
-            Error::custom(format_args!("its type cannot read it again: {error}"))
-        })?;
+        let copy = choose::<T>(&bytes, depth_max)
+            .map_err(|error| Error::new(format_args!("its type cannot read it again: {error}")))?;
         if !copy.is_exact && !is_same(value, &copy.reading.value)? {
             let written = write_within(&copy.reading.value, depth_max)?;
             let (sent, kept) = (Outline::of(&bytes, depth_max)?, Outline::of(&written, depth_max)?);
             if lost(&sent.doubts, &kept.doubts).iter().any(|it| it.0 != JSON_SCALARS) {
-                return Err(Error::custom(
+                return Err(Error::new(
                     "it would be loaded as another value: look in its type for an untagged \
                      variant that an earlier one accepts, and for `Some(None)`",
                 ));

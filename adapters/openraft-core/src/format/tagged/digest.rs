@@ -4,7 +4,7 @@
 //! because two equal `HashSet`s have different orders.
 
 use super::{Error, Result, bulk};
-use rustc_hash::{FxBuildHasher, FxHashMap};
+use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 use serde::ser::{self, Serialize, Serializer};
 use std::any::type_name;
 use std::cell::RefCell;
@@ -18,6 +18,8 @@ pub(super) type Names = HashSet<String>;
 #[derive(Default)]
 pub(super) struct Shape {
     pub(super) names: Names,
+    /// The fields and variants that are certainly no data. Unlike `names`, it has all unit variants, and no tags.
+    pub(super) declared: FxHashSet<&'static str>,
     /// How often each type occurs, and each field that `skip_serializing_if` leaves out.
     pub(super) parts: FxHashMap<&'static str, usize>,
 }
@@ -114,6 +116,14 @@ impl<'a> Digest<'a> {
     }
 
     #[inline]
+    fn declare(self, name: &'static str) -> &'static str {
+        if let Some(shape) = self.shape {
+            shape.borrow_mut().declared.insert(name);
+        }
+        name
+    }
+
+    #[inline]
     fn name(self, name: &str) -> u64 {
         if let Some(shape) = self.shape.filter(|shape| !shape.borrow().names.contains(name)) {
             shape.borrow_mut().names.insert(name.to_owned());
@@ -188,7 +198,8 @@ impl<'a> Serializer for Digest<'a> {
         Ok(hash((name, "()")))
     }
 
-    fn serialize_unit_variant(self, name: &str, _: u32, variant: &str) -> Result<u64> {
+    fn serialize_unit_variant(self, name: &str, _: u32, variant: &'static str) -> Result<u64> {
+        self.declare(variant);
         Ok(mix(hash(name), if self.is_name { self.name(variant) } else { hash(variant) }))
     }
 
@@ -200,10 +211,10 @@ impl<'a> Serializer for Digest<'a> {
         self,
         name: &str,
         _: u32,
-        variant: &str,
+        variant: &'static str,
         value: &T,
     ) -> Result<u64> {
-        Ok(mix(hash((name, self.name(variant))), self.of(value)?))
+        Ok(mix(hash((name, self.name(self.declare(variant)))), self.of(value)?))
     }
 
     /// The type of the collection tells a list from a set, which may sort it.
@@ -232,8 +243,14 @@ impl<'a> Serializer for Digest<'a> {
         self.items(name)
     }
 
-    fn serialize_tuple_variant(self, name: &str, _: u32, of: &str, _: usize) -> Result<Items<'a>> {
-        self.items((name, self.name(of)))
+    fn serialize_tuple_variant(
+        self,
+        name: &str,
+        _: u32,
+        of: &'static str,
+        _: usize,
+    ) -> Result<Items<'a>> {
+        self.items((name, self.name(self.declare(of))))
     }
 
     fn serialize_map(self, _: Option<usize>) -> Result<Items<'a>> {
@@ -246,8 +263,14 @@ impl<'a> Serializer for Digest<'a> {
         self.items(name)
     }
 
-    fn serialize_struct_variant(self, name: &str, _: u32, of: &str, _: usize) -> Result<Items<'a>> {
-        self.items((name, self.name(of)))
+    fn serialize_struct_variant(
+        self,
+        name: &str,
+        _: u32,
+        of: &'static str,
+        _: usize,
+    ) -> Result<Items<'a>> {
+        self.items((name, self.name(self.declare(of))))
     }
 }
 
@@ -281,7 +304,7 @@ macro_rules! items {
             $($more)?
 
             #[inline]
-            fn $method<T: Serialize + ?Sized>(&mut self, $($name: &str,)? value: &T) -> Result {
+            fn $method<T: Serialize + ?Sized>(&mut self, $($name: &'static str,)? value: &T) -> Result {
                 let $items = &*self;
                 self.add($key, value)
             }
@@ -298,13 +321,13 @@ items! {
     SerializeTuple serialize_element(items) items.sum, {}
     SerializeTupleStruct serialize_field(items) items.sum, {}
     SerializeTupleVariant serialize_field(items) items.sum, {}
-    SerializeStruct serialize_field(items, name) items.digest.name(name), {
+    SerializeStruct serialize_field(items, name) items.digest.name(items.digest.declare(name)), {
         fn skip_field(&mut self, name: &'static str) -> Result {
             self.digest.count(name);
             Ok(())
         }
     }
-    SerializeStructVariant serialize_field(items, name) items.digest.name(name), {}
+    SerializeStructVariant serialize_field(items, name) items.digest.name(items.digest.declare(name)), {}
     SerializeMap serialize_value(items) items.key, {
         fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result {
             self.key = self.digest.of(key)?;

@@ -28,6 +28,8 @@ pub(super) mod fuzzing;
 #[deny(clippy::indexing_slicing)]
 mod missing;
 #[deny(clippy::indexing_slicing)]
+mod other;
+#[deny(clippy::indexing_slicing)]
 mod outline;
 #[deny(clippy::indexing_slicing)]
 mod read;
@@ -40,13 +42,13 @@ mod unknown;
 mod versions;
 mod write;
 
+use super::Fault as Error;
 #[cfg(any(test, feature = "__fuzzing"))]
 use choice::check;
 pub(super) use choice::{check_to, encode, encode_to, write_checked};
 #[cfg(feature = "postcard")]
 pub(super) use digest::is_same;
-use serde::de::value::Error;
-pub(super) use unknown::decode;
+pub(super) use unknown::{decode, load};
 #[cfg(any(test, feature = "__fuzzing"))]
 use write::write;
 pub(super) use write::write_within;
@@ -97,6 +99,11 @@ const KEYS_AS_TEXT: Style = 8;
 /// `None` is a unit, and a number has 128 bits if the type asks for that.
 const JSON_SCALARS: Style = 16;
 
+/// Returns how many bytes all probes of a value may have together. A probe is a changed copy that the reader decodes.
+const fn probe_budget(bytes: &[u8]) -> usize {
+    bytes.len().saturating_mul(64).saturating_add(1 << 20)
+}
+
 /// The depth that a list or a map adds.
 const LEVEL: usize = 4;
 /// The depth that a `Some` or a newtype adds. JSON does not count them, so each of its 128 levels may have four.
@@ -111,6 +118,5 @@ fn descend(depth: &mut usize, step: usize, depth_max: usize) -> Result {
 
 #[cold]
 fn too_deep(depth_max: usize) -> Error {
-    let text = format!("the value is nested deeper than the limit of {depth_max} levels");
-    serde::de::Error::custom(text)
+    Error::new(format_args!("the value is nested deeper than the limit of {depth_max} levels"))
 }

@@ -1,6 +1,6 @@
 //! Lists the fields and collections in an encoded value, without knowing its type.
 
-use super::digest::{hash, mix};
+use super::digest::{Shape, hash, mix};
 use super::read::Reader;
 use super::*;
 use serde::Deserialize;
@@ -10,6 +10,8 @@ use serde::de::IgnoredAny;
 pub(super) struct Outline<'a> {
     /// All entries whose key is a string, in the order of the bytes.
     pub(super) fields: Vec<Field<'a>>,
+    /// All strings that are not keys.
+    pub(super) texts: Vec<Text<'a>>,
     /// For each map, the index of the innermost field that contains it.
     pub(super) parents: Vec<Option<usize>>,
     /// Each value that a style would change, with its position. The list is sorted.
@@ -49,12 +51,28 @@ pub(super) struct Field<'a> {
     pub(super) run: u8,
 }
 
+pub(super) struct Text<'a> {
+    pub(super) text: &'a str,
+    pub(super) position: Position,
+    /// The index of the innermost field that contains the string.
+    pub(super) field: Option<usize>,
+    /// How many bytes are left before and after the encoded string.
+    pub(super) left: (usize, usize),
+}
+
 impl<'a> Outline<'a> {
     pub(super) fn of(bytes: &'a [u8], depth_max: usize) -> Result<Self> {
         let mut outline = Self::default();
         outline.value(&mut Reader::new(bytes, depth_max), None, 0)?;
         outline.doubts.sort_unstable();
         Ok(outline)
+    }
+
+    /// Returns an error for a place in this field. It names the fields around the place that the type declares.
+    pub(super) fn fault(&self, cause: &str, field: Option<usize>, shape: &Shape) -> Error {
+        let outer = |it: &&Field<'_>| self.fields.get((*self.parents.get(it.map)?)?);
+        let fields = std::iter::successors(field.and_then(|it| self.fields.get(it)), outer);
+        Error::new(cause).within(fields.filter_map(|it| shape.declared.get(it.name).copied()))
     }
 
     fn value(&mut self, reader: &mut Reader<'a>, parent: Option<usize>, at: Position) -> Result {
@@ -70,6 +88,11 @@ impl<'a> Outline<'a> {
             });
         }
         let (tag, start) = (reader.peek(), reader.bytes);
+        if reader.skip(STRING) {
+            let (text, left) = (reader.string()?, (start.len(), reader.bytes.len()));
+            self.texts.push(Text { text, position: at, field: parent, left });
+            return Ok(());
+        }
         IgnoredAny::deserialize(&mut *reader)?;
         let style = match tag {
             Some(SOME) => NO_SOME_IN_OPTION | NO_SOME_ELSEWHERE,
@@ -120,12 +143,10 @@ impl<'a> Outline<'a> {
         let (name, index, before) = (reader.string()?, self.fields.len(), reader.bytes);
         let position = mix(at, hash(name));
         self.fields.push(Field { name, position, map, text: None, value: &[], left: 0, run: 0 });
-        if reader.skip(STRING) {
-            self.fields[index].text = Some(reader.string()?);
-        } else {
-            self.value(reader, Some(index), position)?;
-        }
+        let is_text = reader.peek() == Some(STRING);
+        self.value(reader, Some(index), position)?;
         let field = &mut self.fields[index];
+        field.text = self.texts.last().filter(|_| is_text).map(|it| it.text);
         field.value = reader.since(before)?;
         (field.left, field.run) = (reader.bytes.len(), reader.run);
         Ok(())

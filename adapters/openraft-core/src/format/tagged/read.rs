@@ -4,8 +4,9 @@ use super::text_key::TextKey;
 use super::*;
 use serde::Deserialize;
 use serde::de::value::{SeqDeserializer, StrDeserializer};
-use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, Error as _};
+use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer};
 use serde::de::{EnumAccess, MapAccess, SeqAccess, VariantAccess, Visitor};
+use std::any::type_name;
 
 const TRUNCATED: &str = "the bytes end within a value";
 
@@ -18,6 +19,8 @@ pub(super) struct Reading<T> {
     pub(super) style: Style,
     /// Whether the type has skipped a value, or has taken one without knowing its type.
     pub(super) may_have_dropped: bool,
+    /// Whether an enum has accepted a variant that it does not list.
+    pub(super) has_unlisted: bool,
     /// Whether another style may give another value.
     pub(super) is_doubtful: bool,
 }
@@ -28,12 +31,13 @@ pub(super) fn read_as<T: DeserializeOwned>(
     depth_max: usize,
 ) -> Result<Reading<T>> {
     let mut reader = Reader { style, ..Reader::new(bytes, depth_max) };
-    let value = T::deserialize(&mut reader)?;
-    let Reader { bytes: [], may_have_dropped, has_some, has_non_json, .. } = reader else {
-        return Err(Error::custom("bytes follow the value"));
+    let value = T::deserialize(&mut reader).map_err(|it| it.within([type_name::<T>()]))?;
+    let Reader { bytes: [], may_have_dropped, has_unlisted, has_some, has_non_json, .. } = reader
+    else {
+        return Err(Error::new("bytes follow the value"));
     };
     let is_doubtful = has_some || (may_have_dropped && has_non_json);
-    Ok(Reading { value, style, may_have_dropped, is_doubtful })
+    Ok(Reading { value, style, may_have_dropped, has_unlisted, is_doubtful })
 }
 
 #[derive(Default)]
@@ -47,6 +51,7 @@ pub(super) struct Reader<'a> {
     depth_max: usize,
     style: Style,
     may_have_dropped: bool,
+    has_unlisted: bool,
     has_some: bool,
     /// Whether there were bytes, a `NONE` for a type that may not expect it, or a key that is not a string.
     has_non_json: bool,
@@ -61,13 +66,13 @@ impl<'a> Reader<'a> {
 
     /// Returns the bytes at these offsets, and does not consume them.
     pub(super) fn between(&self, start: usize, end: usize) -> Result<&'a [u8]> {
-        self.bytes.get(start..end).ok_or_else(|| Error::custom(TRUNCATED))
+        self.bytes.get(start..end).ok_or_else(|| Error::new(TRUNCATED))
     }
 
     /// Returns the consumed part of `earlier`, which is an earlier value of `self.bytes`.
     pub(super) fn since(&self, earlier: &'a [u8]) -> Result<&'a [u8]> {
         let len = earlier.len().checked_sub(self.bytes.len());
-        len.and_then(|len| earlier.get(..len)).ok_or_else(|| Error::custom(TRUNCATED))
+        len.and_then(|len| earlier.get(..len)).ok_or_else(|| Error::new(TRUNCATED))
     }
 
     /// Returns the next tag.
@@ -78,8 +83,7 @@ impl<'a> Reader<'a> {
 
     #[inline]
     fn take<const N: usize>(&mut self) -> Result<[u8; N]> {
-        let (taken, rest) =
-            self.bytes.split_first_chunk().ok_or_else(|| Error::custom(TRUNCATED))?;
+        let (taken, rest) = self.bytes.split_first_chunk().ok_or_else(|| Error::new(TRUNCATED))?;
         self.bytes = rest;
         Ok(*taken)
     }
@@ -115,7 +119,7 @@ impl<'a> Reader<'a> {
                 return Ok(number);
             }
         }
-        Err(Error::custom("a number has more than 128 bits"))
+        Err(Error::new("a number has more than 128 bits"))
     }
 
     #[inline]
@@ -127,7 +131,7 @@ impl<'a> Reader<'a> {
                 usize::try_from(self.number()?).ok().and_then(|it| self.bytes.split_at_checked(it))
             }
         };
-        let (slice, rest) = parts.ok_or_else(|| Error::custom(TRUNCATED))?;
+        let (slice, rest) = parts.ok_or_else(|| Error::new(TRUNCATED))?;
         self.bytes = rest;
         Ok(slice)
     }
@@ -136,7 +140,7 @@ impl<'a> Reader<'a> {
     pub(super) fn string(&mut self) -> Result<&'a str> {
         let bytes = self.slice()?;
         // simdutf8 gives no error details. So invalid text is checked again with the standard library.
-        simdutf8::basic::from_utf8(bytes).or_else(|_| str::from_utf8(bytes).map_err(Error::custom))
+        simdutf8::basic::from_utf8(bytes).or_else(|_| str::from_utf8(bytes).map_err(Error::new))
     }
 
     /// Consumes the next value if it equals `name`. Comparing bytes is faster than validating UTF-8.
@@ -190,8 +194,9 @@ impl<'a> Reader<'a> {
         // that limit, or each level could reserve for the same bytes again.
         let len = usize::try_from(len).unwrap_or(0).min(self.bytes.len()).min(self.reservable);
         self.reservable -= len;
-        let value = self.nested(LEVEL, |reader| read(Items { reader, len, names: &[] }))?;
-        self.skip(END).then_some(value).ok_or_else(|| Error::custom("a list or a map is too long"))
+        let value = self
+            .nested(LEVEL, |reader| read(Items { reader, len, names: &[], next: &[], key: &[] }))?;
+        self.skip(END).then_some(value).ok_or_else(|| Error::new("a list or a map is too long"))
     }
 
     fn value<V: Visitor<'a>>(&mut self, visitor: V) -> Result<V::Value> {
@@ -220,7 +225,7 @@ impl<'a> Reader<'a> {
                 }
             }
             NEGATIVE => {
-                let number = !i128::try_from(self.number()?).map_err(Error::custom)?;
+                let number = !i128::try_from(self.number()?).map_err(Error::new)?;
                 match i64::try_from(number) {
                     Ok(number) => visitor.visit_i64(number),
                     Err(_) => visitor.visit_i128(number),
@@ -238,7 +243,7 @@ impl<'a> Reader<'a> {
             }
             RUN => {
                 let [count, first] = self.take()?;
-                self.run = count.checked_sub(1).ok_or_else(|| Error::custom("a run is empty"))?;
+                self.run = count.checked_sub(1).ok_or_else(|| Error::new("a run is empty"))?;
                 visitor.visit_u8(first)
             }
             LIST => {
@@ -246,7 +251,7 @@ impl<'a> Reader<'a> {
                 self.items(len, |items| visitor.visit_seq(items))
             }
             MAP => self.items(0, |items| visitor.visit_map(items)),
-            tag => Err(Error::custom(format_args!("no value begins with the byte {tag}"))),
+            tag => Err(Error::new(format_args!("no value begins with the byte {tag}"))),
         }
     }
 }
@@ -318,7 +323,7 @@ impl<'a> Deserializer<'a> for &mut Reader<'a> {
         visitor: V,
     ) -> Result<V::Value> {
         if self.skip(MAP) {
-            self.items(0, |items| visitor.visit_map(Items { names, ..items }))
+            self.items(0, |items| visitor.visit_map(Items { names, next: names, ..items }))
         } else {
             self.value(visitor)
         }
@@ -331,9 +336,11 @@ impl<'a> Deserializer<'a> for &mut Reader<'a> {
         visitor: V,
     ) -> Result<V::Value> {
         if self.skip(STRING) {
-            visitor.visit_enum(StrDeserializer::new(self.string()?))
+            let name = self.string()?;
+            self.has_unlisted |= !names.contains(&name);
+            visitor.visit_enum(StrDeserializer::new(name))
         } else if self.skip(MAP) {
-            self.items(0, |items| visitor.visit_enum(Items { names, ..items }))
+            self.items(0, |items| visitor.visit_enum(Items { names, next: names, ..items }))
         } else {
             self.value(visitor)
         }
@@ -363,7 +370,7 @@ impl<'a> Deserializer<'a> for &mut Reader<'a> {
         }
         let (len, mut value) = (self.number()?, bulk::empty(visitor)?);
         let bytes = castaway::cast!(&mut value, &mut Vec<u8>);
-        *bytes.map_err(|_| Error::custom("serde has made no Vec<u8>"))? =
+        *bytes.map_err(|_| Error::new("serde has made no Vec<u8>"))? =
             self.items(len, |items| items.bytes())?;
         Ok(value)
     }
@@ -391,11 +398,26 @@ const GUESSES_MAX: usize = 4;
 struct Items<'r, 'a> {
     reader: &'r mut Reader<'a>,
     len: usize,
-    /// The remaining field or variant names, in declaration order.
     names: Names,
+    /// The remaining field or variant names, in declaration order.
+    next: Names,
+    /// The bytes from the last key on.
+    key: &'a [u8],
 }
 
-impl Items<'_, '_> {
+impl<'a> Items<'_, 'a> {
+    /// Returns the last key, if the type declares it.
+    #[cold]
+    fn name(&self) -> Option<&'static str> {
+        self.names.iter().copied().find(|name| Reader::new(self.key, 0).skip_name(name))
+    }
+
+    /// Reads the value of the last key, and adds that key to an error.
+    #[inline]
+    fn value<T>(&mut self, read: impl FnOnce(&mut Reader<'a>) -> Result<T>) -> Result<T> {
+        read(self.reader).map_err(|error| error.within(self.name()))
+    }
+
     /// Reads the items as values of type `u8`, and copies each run as a whole.
     fn bytes(mut self) -> Result<Vec<u8>> {
         let mut bytes = Vec::with_capacity(self.len);
@@ -434,8 +456,8 @@ impl<'a> MapAccess<'a> for Items<'_, 'a> {
 
     #[inline]
     fn next_key_seed<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<Option<S::Value>> {
-        self.reader.guesses = self.names;
-        self.names = self.names.get(1..).unwrap_or_default();
+        (self.reader.guesses, self.key) = (self.next, self.reader.bytes);
+        self.next = self.next.get(1..).unwrap_or_default();
         if self.reader.style & KEYS_AS_TEXT != 0
             && let Some(key) = self.reader.text_key()?
         {
@@ -446,7 +468,7 @@ impl<'a> MapAccess<'a> for Items<'_, 'a> {
     }
 
     fn next_value_seed<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<S::Value> {
-        seed.deserialize(&mut *self.reader)
+        self.value(|reader| seed.deserialize(reader))
     }
 }
 
@@ -458,7 +480,7 @@ impl<'a> EnumAccess<'a> for Items<'_, 'a> {
     #[inline]
     fn variant_seed<S: DeserializeSeed<'a>>(mut self, seed: S) -> Result<(S::Value, Self)> {
         let variant = self.next_key_seed(seed)?;
-        Ok((variant.ok_or_else(|| Error::custom("an empty map is no enum"))?, self))
+        Ok((variant.ok_or_else(|| Error::new("an empty map is no enum"))?, self))
     }
 }
 
@@ -466,18 +488,19 @@ impl<'a> VariantAccess<'a> for Items<'_, 'a> {
     type Error = Error;
 
     fn unit_variant(self) -> Result<()> {
+        self.reader.has_unlisted |= self.name().is_none();
         Deserialize::deserialize(self.reader)
     }
 
-    fn newtype_variant_seed<S: DeserializeSeed<'a>>(self, seed: S) -> Result<S::Value> {
-        seed.deserialize(self.reader)
+    fn newtype_variant_seed<S: DeserializeSeed<'a>>(mut self, seed: S) -> Result<S::Value> {
+        self.value(|reader| seed.deserialize(reader))
     }
 
-    fn tuple_variant<V: Visitor<'a>>(self, _: usize, visitor: V) -> Result<V::Value> {
-        self.reader.value(visitor)
+    fn tuple_variant<V: Visitor<'a>>(mut self, _: usize, visitor: V) -> Result<V::Value> {
+        self.value(|reader| reader.value(visitor))
     }
 
-    fn struct_variant<V: Visitor<'a>>(self, names: Names, visitor: V) -> Result<V::Value> {
-        self.reader.deserialize_struct("", names, visitor)
+    fn struct_variant<V: Visitor<'a>>(mut self, names: Names, visitor: V) -> Result<V::Value> {
+        self.value(|reader| reader.deserialize_struct("", names, visitor))
     }
 }

@@ -16,6 +16,11 @@ pub(super) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     attempt(AS_WRITTEN).or_else(|error| attempt(NO_SOME_IN_OPTION).map_err(|_| error))
 }
 
+/// Returns the text of an error without its place.
+pub(super) fn cause(error: &impl ToString) -> String {
+    error.to_string().split(" (in ").next().unwrap().to_owned()
+}
+
 fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: T) {
     let bytes = write(&value).unwrap();
     assert_eq!(super::check(&value).unwrap().1, value);
@@ -228,7 +233,7 @@ fn refuses_a_new_field<T: Serialize + DeserializeOwned + Debug>(mut known: Value
     let bytes = write(&known).unwrap();
     read::<T>(&bytes).unwrap();
     let error = decode::<T>(&bytes, DEPTH_MAX).unwrap_err();
-    assert_eq!(error.to_string(), "unknown field `ttl`", "{known}");
+    assert_eq!(cause(&error), "unknown field", "{known}");
 }
 
 #[test]
@@ -319,7 +324,7 @@ fn the_writer_and_the_reader_have_the_same_limit_for_depth() {
 fn refuses_a_length_beyond_the_end() {
     for tag in [STRING, BYTES, LIST] {
         let bytes = [&[tag][..], &[0xff; 8], &[0x7f]].concat();
-        assert_eq!(read::<Bytes>(&bytes).unwrap_err().to_string(), "the bytes end within a value");
+        assert_eq!(cause(&read::<Bytes>(&bytes).unwrap_err()), "the bytes end within a value");
     }
 }
 

@@ -1,7 +1,7 @@
 //! Shows the key of a map as `serde_json` does.
 
 use super::{Error, Result};
-use serde::de::{Deserializer, Error as _, IntoDeserializer, Visitor};
+use serde::de::{Deserializer, IntoDeserializer, Visitor};
 use std::borrow::Cow;
 
 pub(super) struct TextKey<'a> {
@@ -17,7 +17,7 @@ impl<'a> TextKey<'a> {
 
     fn unwrapped(self) -> Result<Self> {
         let left = self.wrappers_left.checked_sub(1);
-        let wrappers_left = left.ok_or_else(|| Error::custom("a key is nested too deeply"))?;
+        let wrappers_left = left.ok_or_else(|| Error::new("a key is nested too deeply"))?;
         Ok(Self { wrappers_left, ..self })
     }
 }
@@ -25,7 +25,7 @@ impl<'a> TextKey<'a> {
 macro_rules! parse {
     ($($method:ident $visit:ident)*) => {$(
         fn $method<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
-            visitor.$visit(self.text.parse().map_err(Error::custom)?)
+            visitor.$visit(self.text.parse().map_err(Error::new)?)
         }
     )*};
 }

@@ -10,38 +10,56 @@
 use super::choice::{Choice, choose, unmarked};
 use super::digest::{Names, Shape, shape};
 use super::missing::missing;
+use super::other::refuse_other;
 use super::outline::{Field, Outline, TUPLE_MAX};
 use super::read::{Reader, read_as};
 use super::*;
 use serde::Serialize;
-use serde::de::{DeserializeOwned, Error as _};
+use serde::de::DeserializeOwned;
+use std::any::type_name;
 
 /// `[true, "?", {"?": null}]`. Most types refuse it. `serde_json::Value` takes it, and then writes one more field.
 const NONSENSE: [u8; 13] = [LIST, 0, TRUE, STRING, 1, b'?', MAP, STRING, 1, b'?', UNIT, END, END];
 const NONSENSE_LEVELS: usize = 2;
 
-/// All probes together may have this many times the bytes of the value, and `SPARE_BYTES` more.
-const PROBED_TIMES: usize = 64;
-const SPARE_BYTES: usize = 1 << 20;
-
-/// Fails if the bytes have a field that `T` does not read.
+/// Decodes a value from the network. Fails if the bytes have a field or a variant that `T` does not know.
 pub(in crate::format) fn decode<T: Serialize + DeserializeOwned>(
     bytes: &[u8],
     depth_max: usize,
 ) -> Result<T> {
+    read(bytes, depth_max, true)
+}
+
+/// Decodes a stored value. An old log may have a variant that the type has since left to `#[serde(other)]`.
+pub(in crate::format) fn load<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T> {
+    read(bytes, STORED_DEPTH_MAX, false)
+}
+
+fn read<T: Serialize + DeserializeOwned>(
+    bytes: &[u8],
+    depth_max: usize,
+    refuses_other: bool,
+) -> Result<T> {
     let bytes = unmarked(bytes);
     let Choice { reading, is_exact, .. } = choose::<T>(bytes, depth_max)?;
-    if reading.may_have_dropped && !is_exact {
-        let written = write_within(&reading.value, depth_max)?;
-        if written != bytes {
-            let depth_max = depth_max + NONSENSE_LEVELS;
-            let copy = |bytes: &[u8]| {
-                let value = read_as::<T>(bytes, reading.style, depth_max)?.value;
-                Ok(Echo { written: write_within(&value, depth_max)?, shape: shape(&value)? })
-            };
-            let whole = Echo { written, shape: shape(&reading.value)? };
-            refuse_unknown(bytes, &whole, &copy, depth_max)?;
-        }
+    if is_exact || !(reading.may_have_dropped || (refuses_other && reading.has_unlisted)) {
+        return Ok(reading.value);
+    }
+    let written = write_within(&reading.value, depth_max)?;
+    if written == bytes {
+        return Ok(reading.value);
+    }
+    let depth_max = depth_max + NONSENSE_LEVELS;
+    let copy = |bytes: &[u8]| {
+        let value = read_as::<T>(bytes, reading.style, depth_max)?.value;
+        Ok(Echo { written: write_within(&value, depth_max)?, shape: shape(&value)? })
+    };
+    let whole = Echo { written, shape: shape(&reading.value)? };
+    let (sent, kept) = (Outline::of(bytes, depth_max)?, Outline::of(&whole.written, depth_max)?);
+    let in_type = |error: Error| error.within([type_name::<T>()]);
+    refuse_unknown(bytes, (&sent, &kept), &whole, &copy, depth_max).map_err(in_type)?;
+    if refuses_other {
+        refuse_other(bytes, (&sent, &kept), &whole.shape, &reading, depth_max).map_err(in_type)?;
     }
     Ok(reading.value)
 }
@@ -63,26 +81,27 @@ impl Echo {
 /// `copy` reads bytes and writes them again. It has made `whole` of `bytes`.
 fn refuse_unknown(
     bytes: &[u8],
+    (sent, kept): (&Outline<'_>, &Outline<'_>),
     whole: &Echo,
     copy: &dyn Fn(&[u8]) -> Result<Echo>,
     depth_max: usize,
 ) -> Result {
-    let (sent, kept) = (Outline::of(bytes, depth_max)?, Outline::of(&whole.written, depth_max)?);
-    let collections = collections(&sent, bytes.len(), &whole.shape.names);
+    let collections = collections(sent, bytes.len(), &whole.shape.names);
     let notices = |probe: &[u8], usual: &Echo| match copy(probe) {
         Ok(echo) => echo.is_like(usual, depth_max).map(|is_like| !is_like),
         Err(_) => Ok(true),
     };
-    let mut budget = bytes.len().saturating_mul(PROBED_TIMES).saturating_add(SPARE_BYTES);
+    let mut budget = probe_budget(bytes);
     let reader = Reader::new(bytes, depth_max);
-    for field in missing(&sent, &kept, &whole.shape.names) {
-        let name = field.name;
+    for field in missing(sent, kept, &whole.shape.names) {
+        let fault =
+            |cause| sent.fault(cause, sent.parents.get(field.map).copied().flatten(), &whole.shape);
         let mut spend = |len: usize| {
             budget = budget.checked_sub(len).ok_or_else(|| {
-                Error::custom(format_args!(
-                    "cannot tell whether the field `{name}` is known: the type leaves out or \
-                     renames too many fields of this value"
-                ))
+                fault(
+                    "cannot tell whether a field is known: the type leaves out or renames too \
+                     many fields of this value",
+                )
             })?;
             Ok::<_, Error>(())
         };
@@ -103,7 +122,7 @@ fn refuse_unknown(
         spend(bytes.len())?;
         let (before, after) = (reader.between(0, start)?, reader.between(end, bytes.len())?);
         if !notices(&with_nonsense(before, field, after), whole)? {
-            return Err(Error::custom(format_args!("unknown field `{name}`")));
+            return Err(fault("unknown field"));
         }
     }
     Ok(())

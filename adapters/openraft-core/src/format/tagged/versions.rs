@@ -2,6 +2,7 @@
 //!
 //! The commit b50fa996 writes the bytes in this file. Never change them.
 
+use super::tests::cause;
 use super::*;
 use crate::format::{Format, Serde};
 use bytes::Bytes;
@@ -132,23 +133,23 @@ fn the_reader_knows_a_field_that_it_does_not_write() {
 
 #[test]
 fn the_reader_refuses_a_lost_field_beside_one_that_it_does_not_write() {
-    let refusal = |old: Value| read_json(&old).unwrap_err().to_string();
+    let refusal = |old: Value| cause(&read_json(&old).unwrap_err());
     for value in [json!(null), json!(0), json!(false), json!([]), json!(5)] {
         let put = json!({"op": "Put", "value": "a", "ttl": null, "weight": value});
-        assert_eq!(refusal(put), "unknown field `weight`");
+        assert_eq!(refusal(put), "unknown field");
         let delete = json!({"op": "Delete", "retry": {"count": 3, "pause": value}});
-        assert_eq!(refusal(delete), "unknown field `pause`");
+        assert_eq!(refusal(delete), "unknown field");
         // The first item knows `ttl`. It leaves that field out, or adds it.
         for first in [json!({"op": "Put", "data": "a", "ttl": null}), json!({"op": "Expire"})] {
             let all = json!([first, {"op": "Delete", "ttl": value}]);
-            assert_eq!(refusal(json!({"op": "Batch", "all": all})), "unknown field `ttl`");
+            assert_eq!(refusal(json!({"op": "Batch", "all": all})), "unknown field");
         }
     }
 }
 
 /// Reads the bytes of another version of `T`, and returns the error.
 fn refusal<T: Serialize + DeserializeOwned>(old: &Value) -> Option<String> {
-    Serde::load::<T>(&Serde::save(old).unwrap()).err().map(|it| it.to_string())
+    Serde::load::<T>(&Serde::save(old).unwrap()).err().map(|it| cause(&it))
 }
 
 #[derive(Serialize, Deserialize)]
@@ -184,7 +185,7 @@ fn a_field_of_one_type_does_not_answer_for_another_type() {
         Sources(Vec<Source>),
         Targets(Vec<Target>),
     }
-    let unknown = Some("unknown field `ttl`".to_owned());
+    let unknown = Some("unknown field".to_owned());
     let item = json!({"key": "a", "ttl": 9});
     for first in [item.clone(), json!({"key": "a"})] {
         assert_eq!(refusal::<(Source, Target)>(&json!([first, item])), unknown);
@@ -212,7 +213,7 @@ fn the_reader_probes_each_item_of_long_collections() {
     for path in ["/0/0", "/1/7/19/1", "/2/299"] {
         let mut state = state.clone();
         *state.pointer_mut(path).unwrap() = json!({"op": "Delete", "ttl": null});
-        assert_eq!(refusal::<State>(&state).unwrap(), "unknown field `ttl`");
+        assert_eq!(refusal::<State>(&state).unwrap(), "unknown field");
     }
 }
 
@@ -232,14 +233,14 @@ fn an_untagged_variant_may_begin_to_skip_a_field() {
     }
     assert_eq!(refusal::<[Bare; 1]>(&json!([{"key": "a", "ttl": null}])), None);
     let lost = refusal::<[Bare; 1]>(&json!([{"key": "a", "ttl": "long"}]));
-    assert_eq!(lost.unwrap(), "unknown field `ttl`");
+    assert_eq!(lost.unwrap(), "unknown field");
 }
 
 #[test]
 fn the_probes_of_a_tree_end_early() {
     let leaf = json!({"op": "Put", "data": "a", "ttl": null});
     let tree = (0..2).fold(leaf, |it, _| json!({"op": "Batch", "all": vec![it; 16]}));
-    assert!(refusal::<Command>(&tree).unwrap().starts_with("cannot tell whether the field `ttl`"));
+    assert!(refusal::<Command>(&tree).unwrap().starts_with("cannot tell whether a field"));
 }
 
 #[test]
