@@ -5,10 +5,11 @@
 use super::tasks::Phase;
 use crate::transport::calls::Call;
 use crate::transport::calls::duplex::Duplex;
-use crate::transport::calls::frame::Head;
+use crate::transport::calls::frame::{Head, class_of};
 use crate::transport::calls::handlers::{ERROR_BYTES_MAX, Handler, answer, outcome};
 use crate::transport::calls::inbox::{Inbox, Received};
-use crate::transport::calls::link::{Link, check_length};
+use crate::transport::calls::link::{Link, ORDERED, Ordered, Sink, check_length};
+use crate::transport::calls::replies::OpenCalls;
 use crate::transport::connections::context::TaskContext;
 use crate::transport::net::client::HttpClient;
 use crate::transport::peer::Peer;
@@ -22,7 +23,7 @@ use bytes::Bytes;
 use std::error::Error;
 use std::future::{Future, poll_fn};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::Poll;
 use std::time::Duration;
 use tokio::time::{self, Instant};
@@ -41,8 +42,15 @@ impl<M: TransportMessage> Transport<M> {
         H: Fn(Call) -> F + Send + Sync + 'static,
         F: Future<Output = Result<Bytes, Box<dyn Error + Send + Sync>>> + Send + 'static,
     {
-        let handler: Handler = Arc::new(move |call| Box::pin(handler(call)));
-        self.handlers.set(name, &handler);
+        self.handlers.set(name, &Handler::Task(Arc::new(move |call| Box::pin(handler(call)))));
+    }
+
+    /// Sets a handler that gets its calls in the order of their arrival, in the task of their connection.
+    ///
+    /// It must return at once, and see to it that [`Call::answer`] follows. A request of up to 2 KiB shares its memory with others.
+    #[doc(hidden)]
+    pub fn answer_ordered_calls(&self, name: &str, handler: impl Fn(Call) + Send + Sync + 'static) {
+        self.handlers.set(name, &Handler::Ordered(Arc::new(handler)));
     }
 
     /// Sends `request` to the [handler](Self::answer_calls) `name` of `peer`, and returns its answer.
@@ -53,7 +61,8 @@ impl<M: TransportMessage> Transport<M> {
     ///
     /// All calls to a peer share one connection, which the first call opens. If nothing arrives on it, new calls open another one.
     /// Calls run at the same time, in any order, and delay no raft message.
-    /// Requests of up to 16 KiB, of up to 1 MiB, and larger ones alternate.
+    /// Requests and answers alternate, so that a short one does not wait for a much longer one.
+    /// Requests of up to 16 KiB, of up to 1 MiB, and larger ones have a window each.
     /// A call waits if the unanswered requests of its size have 16 MiB, 32 MiB, or four times
     /// [`call_bytes_max`](crate::transport::TransportConfig::call_bytes_max). Each request counts 1 KiB more than its length.
     ///
@@ -113,14 +122,88 @@ impl<M: TransportMessage> Transport<M> {
         let call = self.call_without_timeout(group, peer, name, request, &mut may_have_run);
         let result = time::timeout(timeout, call).await;
         let result = result.unwrap_or(Err(CallErrorKind::Timeout(timeout)));
-        result.map_err(|kind| {
-            let circumstances = match &kind {
-                CallErrorKind::Connection(error) => self.circumstances(peer, error),
-                _ => String::new(),
-            };
-            let texts = Box::new(Texts { peer: self.config.names.of(peer), circumstances });
-            CallError { peer, kind, may_have_run, name: name.into(), texts }
-        })
+        result.map_err(|kind| self.call_error(peer, name, kind, may_have_run))
+    }
+
+    /// Begins a call that overtakes no earlier ordered call to this peer and group. Returns its id.
+    ///
+    /// `sink` later gets `token` and the result, in the task of the connection. An answer of up to 2 KiB shares its memory with
+    /// others. The call has no timeout: see [`withdraw_call`](Self::withdraw_call).
+    ///
+    /// # Errors
+    ///
+    /// The call has not begun. If earlier calls wait for a silent connection, withdraw them, and begin them again.
+    #[doc(hidden)]
+    pub fn begin_ordered_call(
+        &self,
+        (to, group): (MemberId, GroupId),
+        name: &str,
+        request: Bytes,
+        (sink, token): (&Sink, u64),
+    ) -> Result<u64, CallErrorKind> {
+        self.check_call(name, &request)?;
+        let peer = self.peers.receiver(to).ok_or(ConnectionError::Stopped)?;
+        let link = self.link(&peer);
+        let links = lock(&peer.calls.links);
+        let older = links.iter().filter(|it| it.as_ptr() != Arc::as_ptr(&link));
+        if older.filter_map(Weak::upgrade).any(|it| it.has_unsent(group)) {
+            return Err(ConnectionError::Replaced.into());
+        }
+        // The lock keeps the ids of a sequence sorted.
+        let id = ORDERED | peer.calls.last_ordered.fetch_add(1, Ordering::Relaxed);
+        link.begin(id, name, request, Ordered { group, sink: sink.clone(), token })?;
+        Ok(id)
+    }
+
+    /// Withdraws an ordered call if its handler cannot have run, and returns whether it has done so. The sink then gets no result.
+    ///
+    /// With `cancels`, any other call is canceled.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn withdraw_call(
+        &self,
+        (to, group): (MemberId, GroupId),
+        id: u64,
+        (sink, token): (&Sink, u64),
+        cancels: bool,
+    ) -> bool {
+        let Some(peer) = self.peers.receiver(to) else { return false };
+        let (links, caller) =
+            (lock(&peer.calls.links), Ordered { group, sink: sink.clone(), token });
+        links.iter().filter_map(Weak::upgrade).any(|link| link.withdraw(id, &caller, cancels))
+    }
+
+    /// Completes the error of a call.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn call_error(
+        &self,
+        peer: MemberId,
+        name: &str,
+        kind: CallErrorKind,
+        may_have_run: bool,
+    ) -> CallError {
+        let (kind, circumstances) = match &kind {
+            CallErrorKind::Connection(error) => match **error {
+                ConnectionError::Stopped if self.takes_calls() => {
+                    (CallErrorKind::UnknownPeer, String::new())
+                }
+                ConnectionError::Stopped => (CallErrorKind::Stopped, String::new()),
+                _ => (kind.clone(), self.circumstances(peer, error)),
+            },
+            _ => (kind, String::new()),
+        };
+        let texts = Box::new(Texts { peer: self.config.names.of(peer), circumstances });
+        CallError { peer, kind, may_have_run, name: name.into(), texts }
+    }
+
+    fn takes_calls(&self) -> bool {
+        matches!(self.tasks.state().phase, Phase::Started { .. })
+    }
+
+    fn check_call(&self, name: &str, request: &Bytes) -> Result<(), CallErrorKind> {
+        check_length(request, self.config.call_bytes_max)?;
+        (name.len() <= NAME_BYTES_MAX).ok_or(CallErrorKind::NameTooLong)
     }
 
     async fn call_without_timeout(
@@ -132,17 +215,26 @@ impl<M: TransportMessage> Transport<M> {
         may_have_run: &mut bool,
     ) -> Result<Bytes, CallErrorKind> {
         let bytes_max = self.config.call_bytes_max;
-        check_length(&request, bytes_max)?;
-        if name.len() > NAME_BYTES_MAX {
-            return Err(CallErrorKind::NameTooLong);
-        }
-        let is_running = || matches!(self.tasks.state().phase, Phase::Started { .. });
+        self.check_call(name, &request)?;
         if to == self.config.id {
-            let handler = self.handlers.find(name).ok_or(CallErrorKind::NoHandler);
-            let handler = if is_running() { handler? } else { return Err(CallErrorKind::Stopped) };
+            self.takes_calls().ok_or(CallErrorKind::Stopped)?;
+            let handler = self.handlers.find(name).ok_or(CallErrorKind::NoHandler)?;
             *may_have_run = true;
-            let (status, body) =
-                answer(handler, Call { from: to, group, request }, bytes_max).await;
+            let (status, body) = match handler {
+                Handler::Task(handler) => {
+                    answer(handler, Call { from: to, group, request, reply: None }, bytes_max).await
+                }
+                Handler::Ordered(handler) => {
+                    let calls = OpenCalls::new(bytes_max);
+                    handler(calls.open(0, (to, group), request, None));
+                    let answer = poll_fn(|cx| {
+                        let mut answer = Poll::Pending;
+                        calls.take_ready(cx.waker(), |it| answer = Poll::Ready((it.1, it.2)));
+                        answer
+                    });
+                    answer.await
+                }
+            };
             return outcome(status, body, bytes_max);
         }
         loop {
@@ -154,8 +246,6 @@ impl<M: TransportMessage> Transport<M> {
             };
             match **error {
                 ConnectionError::Moved | ConnectionError::Replaced if !*may_have_run => {}
-                ConnectionError::Stopped if is_running() => return Err(CallErrorKind::UnknownPeer),
-                ConnectionError::Stopped => return Err(CallErrorKind::Stopped),
                 _ => return result,
             }
         }
@@ -163,17 +253,27 @@ impl<M: TransportMessage> Transport<M> {
 
     /// Returns the link to a peer. Starts a new one if the last one has ended, or has missed a link heartbeat.
     fn link(&self, peer: &Arc<Peer>) -> Arc<Link> {
-        let mut last = peer.calls.link.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = lock(&peer.calls.link);
         let silence_max = self.config.timeouts.heartbeat * 3 / 2;
         if let Some(link) = last.as_ref().filter(|link| link.takes_calls(silence_max)) {
             return link.clone();
         }
         let refused_at = last.as_ref().and_then(|link| link.refused_at());
         let link = last.insert(Arc::new(Link::new())).clone();
-        drop(last);
-        let task = LinkTask { link: link.clone(), peer: peer.clone() };
-        // If the transport does not run, the task is dropped, which ends the link.
-        let _ = self.tasks.state().spawn(|context| task.run(context, refused_at));
+        let mut links = lock(&peer.calls.links);
+        links.retain(|it| it.strong_count() > 0);
+        links.push(Arc::downgrade(&link));
+        drop((links, last));
+        // If the transport does not run, the task is dropped, which ends the link. Its sinks must run outside of the lock.
+        let mut task = Some(LinkTask { link: link.clone(), peer: peer.clone() });
+        let _ = self.tasks.state().spawn(|context| {
+            let run = task.take().map(|task| task.run(context, refused_at));
+            async {
+                if let Some(run) = run {
+                    run.await;
+                }
+            }
+        });
         link
     }
 }
@@ -246,10 +346,19 @@ impl LinkTask {
         let mut duplex = Duplex::new(client.socket, client.received, config, peer.receipts.clone());
         let mut inbox = Inbox::new(bytes_max.max(ERROR_BYTES_MAX));
         let error = poll_fn(|cx| {
+            if link.should_yield() {
+                cx.waker().wake_by_ref();
+                return Poll::Pending;
+            }
             let mut has_bytes = false;
             let read = duplex.read(cx, |input| {
                 has_bytes = true;
-                let received = inbox.decode(input, |_| Some(()))?;
+                let received = inbox.decode(input, |bytes| {
+                    if class_of(bytes) > 1 {
+                        link.offer_spare_lanes();
+                    }
+                    Some(())
+                })?;
                 if let Received::Whole { .. } = received {
                     peer.calls.answered.fetch_add(1, Ordering::Relaxed);
                 }
@@ -268,6 +377,10 @@ impl LinkTask {
         let (Ok(error) | Err(error)) = peer.until_superseded(process, error).await;
         Ok(error)
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Drop for LinkTask {

@@ -6,6 +6,7 @@
 //! 02 | id: 8 | length: 4 | status: 1 | piece                            an answer begins
 //! 03 | lane: 1 | piece                                                  the body in this lane continues
 //! 04 | id: 8                                                            the call is canceled
+//! 06                                                                    the body of the next frame takes a spare lane
 //! ```
 //!
 //! A piece has [`PIECE_BYTES`], or the rest of its body. In this example, call 6 is canceled. Call 7 sends `hi` to the
@@ -22,12 +23,17 @@
 
 use crate::GroupId;
 use bytes::BufMut;
+use std::sync::Arc;
 
 pub(crate) const HEARTBEAT: u8 = 0;
 pub(crate) const REQUEST: u8 = 1;
 pub(crate) const ANSWER: u8 = 2;
 pub(crate) const PIECE: u8 = 3;
 pub(crate) const CANCEL: u8 = 4;
+pub(crate) const SPARE: u8 = 6;
+
+/// No call has this id. Its cancellation says that the sender accepts [`SPARE`], and release 0.1.6 ignores it.
+pub(crate) const KNOWS_SPARE: u64 = 0;
 
 /// A piece takes 1.3 ms at 100 Mbit/s.
 pub(crate) const PIECE_BYTES: usize = 16 << 10;
@@ -40,10 +46,19 @@ pub(crate) const fn lane_of(bytes: usize) -> usize {
     (bytes > PIECE_BYTES) as usize + (bytes > 1 << 20) as usize
 }
 
+/// The bodies of one class differ in length by a factor of 2 at most, except in the first and the last class.
+///
+/// Each class has a spare lane, whose number is [`LANES`] plus the class. So no body waits for a much longer one.
+pub(crate) const CLASSES: usize = 12;
+
+pub(crate) fn class_of(bytes: usize) -> usize {
+    (bytes.div_ceil(PIECE_BYTES).next_power_of_two().ilog2() as usize).min(CLASSES - 1)
+}
+
 /// The fields of a request or an answer, without its body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Head {
-    Request { group: GroupId, name: Box<str> },
+    Request { group: GroupId, name: Arc<str> },
     Answer(Status),
 }
 

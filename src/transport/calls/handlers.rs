@@ -3,6 +3,7 @@
 //! `connections/callee.rs` runs them. Raft's messages go to `handler/message_handler.rs` instead.
 
 use super::frame::Status;
+use super::replies::Replies;
 use crate::buf::Reader;
 use crate::transport::CallErrorKind;
 use crate::{GroupId, MemberId};
@@ -30,10 +31,19 @@ pub struct Call {
     pub group: GroupId,
     /// The request. It has memory of its own, so the handler may keep it.
     pub request: Bytes,
+    /// The way back and the id of an ordered call.
+    pub(crate) reply: Option<(Arc<Replies>, u64)>,
 }
 
 type Answering = Pin<Box<dyn Future<Output = Result<Bytes, Box<dyn Error + Send + Sync>>> + Send>>;
-pub(crate) type Handler = Arc<dyn Fn(Call) -> Answering + Send + Sync>;
+pub(crate) type TaskHandler = Arc<dyn Fn(Call) -> Answering + Send + Sync>;
+
+#[derive(Clone)]
+pub(crate) enum Handler {
+    Task(TaskHandler),
+    /// Runs in the task of the connection, and answers through the [`Call`].
+    Ordered(Arc<dyn Fn(Call) + Send + Sync>),
+}
 
 /// The handlers of a transport. `None` once it has stopped.
 pub(crate) struct Handlers(RwLock<Option<BTreeMap<Box<str>, Handler>>>);
@@ -69,13 +79,18 @@ impl Handlers {
 }
 
 /// Runs a handler. Returns the status and the body of the answer.
-pub(crate) async fn answer(handler: Handler, call: Call, bytes_max: usize) -> (Status, Bytes) {
+pub(crate) async fn answer(handler: TaskHandler, call: Call, bytes_max: usize) -> (Status, Bytes) {
     let mut answering = pin!(async { handler(call).await.map_err(|error| error.to_string()) });
     let result = poll_fn(|cx| {
         catch_unwind(AssertUnwindSafe(|| answering.as_mut().poll(cx)))
             .unwrap_or_else(|_| Poll::Ready(Err("the handler panicked".to_owned())))
     });
-    match result.await {
+    encode(result.await, bytes_max)
+}
+
+/// Returns the status and the body for the result of a handler.
+pub(crate) fn encode(result: Result<Bytes, String>, bytes_max: usize) -> (Status, Bytes) {
+    match result {
         Ok(answer) if answer.len() <= bytes_max => (Status::Answered, answer),
         Ok(answer) => (Status::TooLarge, (answer.len() as u64).to_be_bytes().to_vec().into()),
         Err(mut text) => {

@@ -3,18 +3,27 @@
 //! `frame.rs` draws the frames, and `room.rs` decides whether a body gets memory.
 
 use super::frame::{
-    ANSWER, CANCEL, HEARTBEAT, Head, LANES, PIECE, PIECE_BYTES, REQUEST, Status, lane_of,
+    ANSWER, CANCEL, CLASSES, HEARTBEAT, Head, LANES, PIECE, PIECE_BYTES, REQUEST, SPARE, Status,
+    class_of, lane_of,
 };
 use crate::GroupId;
 use crate::buf::Reader;
 use NoFrame::Incomplete;
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
+use std::sync::Arc;
+
+/// Bodies up to this length share a block of memory, which saves an allocation for each.
+const SHARED_BYTES_MAX: usize = 2 << 10;
+const BLOCK_BYTES: usize = 8 << 10;
 
 /// The receiving half of a connection. `T` is what a body holds while it occupies memory.
 #[derive(Debug)]
 pub(crate) struct Inbox<T> {
     bytes_max: usize,
-    lanes: [Option<Partial<T>>; LANES],
+    lanes: [Option<Partial<T>>; LANES + CLASSES],
+    block: BytesMut,
+    /// The name of the last request, which the next one usually has too.
+    name: Arc<str>,
 }
 
 /// A body of which pieces are missing.
@@ -47,7 +56,7 @@ pub(crate) enum NoFrame {
 
 impl<T> Inbox<T> {
     pub(crate) fn new(bytes_max: usize) -> Self {
-        Self { bytes_max, lanes: [const { None }; LANES] }
+        Self { bytes_max, lanes: [const { None }; _], block: BytesMut::new(), name: Arc::default() }
     }
 
     /// Decodes the first frame of `input`, and removes it. After an error, nothing has changed.
@@ -61,7 +70,11 @@ impl<T> Inbox<T> {
         let mut rest = Reader::new(input);
         let received = match rest.u8().ok_or(Incomplete)? {
             HEARTBEAT => Received::Nothing,
-            kind @ (REQUEST | ANSWER) => self.begin(kind, &mut rest, admit)?,
+            kind @ (REQUEST | ANSWER) => self.begin(kind, false, &mut rest, admit)?,
+            SPARE => match rest.u8().ok_or(Incomplete)? {
+                kind @ (REQUEST | ANSWER) => self.begin(kind, true, &mut rest, admit)?,
+                _ => return Err(NoFrame::Invalid("no body begins in a spare lane")),
+            },
             PIECE => {
                 let lane = self.lanes.get_mut(usize::from(rest.u8().ok_or(Incomplete)?));
                 let Some(lane @ Some(_)) = lane else {
@@ -85,6 +98,7 @@ impl<T> Inbox<T> {
     fn begin(
         &mut self,
         kind: u8,
+        is_spare: bool,
         rest: &mut Reader<'_>,
         admit: impl FnOnce(usize) -> Option<T>,
     ) -> Result<Received<T>, NoFrame> {
@@ -96,20 +110,39 @@ impl<T> Inbox<T> {
             let (group, name_bytes) =
                 (GroupId(rest.u64().ok_or(Incomplete)?), rest.u8().ok_or(Incomplete)?);
             let name = str::from_utf8(take(rest, name_bytes.into())?);
-            let name = name.map_err(|_| NoFrame::Invalid("a name is not UTF-8"))?.into();
-            Head::Request { group, name }
+            let name = name.map_err(|_| NoFrame::Invalid("a name is not UTF-8"))?;
+            if *self.name != *name {
+                self.name = name.into();
+            }
+            Head::Request { group, name: self.name.clone() }
         } else {
             let status = Status::ALL.get(usize::from(rest.u8().ok_or(Incomplete)?));
             Head::Answer(*status.ok_or(NoFrame::Invalid("an answer has an unknown status"))?)
         };
-        let Some(lane @ None) = self.lanes.get_mut(lane_of(left)) else {
+        let lane = if is_spare { LANES + class_of(left) } else { lane_of(left) };
+        let Some(lane @ None) = self.lanes.get_mut(lane) else {
             let why = "a body begins before the last one in its lane has ended";
             return Err(NoFrame::Invalid(why));
         };
         let piece = take(rest, left.min(PIECE_BYTES))?;
+        if left <= SHARED_BYTES_MAX {
+            let body = admit(left).map(|held| {
+                if self.block.capacity() < left {
+                    self.block.reserve(BLOCK_BYTES.min(left + rest.rest().len()));
+                }
+                self.block.extend_from_slice(piece);
+                (self.block.split().freeze(), held)
+            });
+            return Ok(Received::Whole { id, head, body });
+        }
         *lane = Some(Partial { id, head, left, body: admit(left).map(|held| (Vec::new(), held)) });
         Ok(add(lane, piece))
     }
+}
+
+/// Gives a body memory of its own, so that keeping it does not keep others alive.
+pub(crate) fn detach(body: Bytes) -> Bytes {
+    if body.len() <= SHARED_BYTES_MAX { Bytes::copy_from_slice(&body) } else { body }
 }
 
 fn take<'a>(rest: &mut Reader<'a>, bytes: usize) -> Result<&'a [u8], NoFrame> {

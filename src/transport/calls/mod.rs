@@ -18,6 +18,7 @@ pub(crate) mod inbox;
 pub(crate) mod link;
 #[allow(clippy::indexing_slicing, reason = "it writes bytes of this member")]
 pub(crate) mod outbox;
+pub(crate) mod replies;
 #[allow(clippy::indexing_slicing, reason = "the array has a place for each lane")]
 pub(crate) mod room;
 
@@ -27,7 +28,7 @@ pub(crate) use room::Room;
 
 use link::Link;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::Semaphore;
 
 /// How many connections with calls from one peer cannot be evicted: the current one, and one that is about to end.
@@ -38,6 +39,12 @@ const PROTECTED_MAX: usize = 2;
 pub(crate) struct PeerCalls {
     /// The last connection that this member has dialed for calls.
     pub(crate) link: Mutex<Option<Arc<Link>>>,
+    /// All connections that this member has dialed for calls, and that may still have some.
+    pub(crate) links: Mutex<Vec<Weak<Link>>>,
+    /// The id of the last ordered call to the peer.
+    pub(crate) last_ordered: AtomicU64,
+    /// The number of the peer's newest connection that has carried an ordered call.
+    pub(crate) newest_ordered: AtomicU64,
     /// How many calls the peer has answered.
     pub(crate) answered: AtomicU64,
     /// The memory for calls from the peer.
@@ -49,6 +56,9 @@ impl PeerCalls {
     pub(crate) fn new(bytes_max: usize) -> Self {
         Self {
             link: Mutex::default(),
+            links: Mutex::default(),
+            last_ordered: AtomicU64::new(0),
+            newest_ordered: AtomicU64::new(0),
             answered: AtomicU64::new(0),
             room: Room::new(bytes_max),
             protected: Semaphore::new(PROTECTED_MAX),

@@ -55,7 +55,7 @@ fn units(bytes: usize) -> u32 {
 pub(crate) struct Room {
     pub(crate) windows: Windows,
     /// Only the names of handlers are here, so a caller cannot add any.
-    backlogs: Mutex<HashMap<Box<str>, Arc<Backlog>>>,
+    backlogs: Mutex<HashMap<Arc<str>, Arc<Backlog>>>,
 }
 
 impl Room {
@@ -63,7 +63,7 @@ impl Room {
         Self { windows: Windows::new(bytes_max), backlogs: Mutex::default() }
     }
 
-    pub(crate) fn backlog(&self, name: Box<str>) -> Arc<Backlog> {
+    pub(crate) fn backlog(&self, name: Arc<str>) -> Arc<Backlog> {
         let mut backlogs = self.backlogs.lock().unwrap_or_else(PoisonError::into_inner);
         backlogs.entry(name).or_default().clone()
     }

@@ -4,20 +4,23 @@
 
 use super::context::TaskContext;
 use crate::MemberId;
-use crate::transport::calls::Call;
 use crate::transport::calls::duplex::Duplex;
-use crate::transport::calls::frame::{Head, LANES, Status};
-use crate::transport::calls::handlers::answer;
-use crate::transport::calls::inbox::{Inbox, NoFrame, Received};
+use crate::transport::calls::frame::{CLASSES, Head, KNOWS_SPARE, Status};
+use crate::transport::calls::handlers::{Handler, answer};
+use crate::transport::calls::inbox::{Inbox, NoFrame, Received, detach};
 use crate::transport::calls::outbox::Outbox;
-use crate::transport::calls::room::{Backlog, CALLS_MAX, Room, Unwritten};
+use crate::transport::calls::replies::OpenCalls;
+use crate::transport::calls::room::{Backlog, CALLS_MAX, Unwritten};
+use crate::transport::calls::{Call, PeerCalls};
 use crate::transport::peer::contact::Membership;
 use crate::transport::{BoxSocket, ConnectionError};
 use bytes::{Bytes, BytesMut};
-use std::collections::btree_map::{BTreeMap, Entry};
+use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
+use std::mem::{replace, take};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::task::{Context, Poll, ready};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::task::JoinSet;
@@ -31,12 +34,17 @@ pub(crate) async fn serve_calls<M>(
     bytes_max: usize,
     (socket, received): (BoxSocket, BytesMut),
 ) -> ConnectionError {
+    static ACCEPTED: AtomicU64 = AtomicU64::new(0);
+    let number = ACCEPTED.fetch_add(1, SeqCst);
     let receipts = context.peers.find(from).map(|peer| peer.receipts.clone()).unwrap_or_default();
     let mut duplex = Duplex::new(socket, received, &context.config, receipts);
     let mut callee = Callee {
         context,
         from,
         bytes_max,
+        number,
+        has_request: false,
+        ordered: OpenCalls::new(bytes_max),
         inbox: Inbox::new(bytes_max),
         outbox: Outbox::default(),
         running: BTreeMap::new(),
@@ -52,6 +60,10 @@ struct Callee<'a, M> {
     context: &'a TaskContext<M>,
     from: MemberId,
     bytes_max: usize,
+    /// Later connections have higher numbers.
+    number: u64,
+    has_request: bool,
+    ordered: OpenCalls,
     inbox: Inbox<OwnedSemaphorePermit>,
     outbox: Outbox<Option<Unwritten>>,
     /// The calls that have a task. Dropping a sender cancels its call. The map is sorted, so that a simulation repeats exactly.
@@ -66,7 +78,7 @@ impl<M> Callee<'_, M> {
         duplex: &mut Duplex,
         cx: &mut Context<'_>,
     ) -> Result<(), ConnectionError> {
-        let TaskContext { peers, unknown_callers, .. } = self.context;
+        let TaskContext { peers, .. } = self.context;
         if peers.membership(self.from) == Membership::Removed {
             return Err(ConnectionError::Stopped);
         }
@@ -74,10 +86,9 @@ impl<M> Callee<'_, M> {
             return Err(ConnectionError::Cut);
         }
         let peer = peers.find(self.from);
-        let room = peer.as_ref().map_or(unknown_callers, |peer| &peer.calls.room);
-        let running = self.running.len();
-        duplex.read(cx, |input| self.receive(input, room))?;
-        if let Some(peer) = peer.filter(|_| self.running.len() > running) {
+        self.collect_ordered(cx);
+        duplex.read(cx, |input| self.receive(input, peer.as_ref().map(|peer| &peer.calls)))?;
+        if let Some(peer) = peer.filter(|_| take(&mut self.has_request)) {
             peer.record_request();
         }
         while let Poll::Ready(Some(ended)) = self.tasks.poll_join_next(cx) {
@@ -93,17 +104,24 @@ impl<M> Callee<'_, M> {
         duplex.write(cx, |out| self.outbox.encode(out, |_| {}))
     }
 
+    fn collect_ordered(&mut self, cx: &Context<'_>) {
+        self.ordered.take_ready(cx.waker(), |(id, status, body, unwritten)| {
+            self.outbox.push(id, Head::Answer(status), body, Some(unwritten));
+        });
+    }
+
     /// Handles one frame. Each request that has begun gets exactly one answer or cancellation.
-    fn receive(&mut self, input: &mut &[u8], room: &Room) -> Result<(), NoFrame> {
+    fn receive(&mut self, input: &mut &[u8], peer: Option<&PeerCalls>) -> Result<(), NoFrame> {
+        let room = peer.map_or(&self.context.unknown_callers, |peer| &peer.room);
         if self.outbox.len() > CALLS_MAX {
             return Err(NoFrame::Invalid("the caller does not read its answers"));
         }
         match self.inbox.decode(input, |bytes| room.windows.try_take(bytes))? {
             Received::Nothing => {}
             Received::Whole { id, head: Head::Request { group, name }, body } => {
-                let Entry::Vacant(running) = self.running.entry(id) else {
+                if self.running.contains_key(&id) || self.ordered.contains(id) {
                     return Err(NoFrame::Invalid("two calls have the same id"));
-                };
+                }
                 let mut refuse = |status| {
                     self.outbox.push(id, Head::Answer(status), Bytes::new(), None);
                     Ok(())
@@ -114,9 +132,23 @@ impl<M> Callee<'_, M> {
                 let Some((request, window)) = body else {
                     return refuse(Status::Busy);
                 };
+                self.has_request = true;
+                let handler = match handler {
+                    Handler::Task(handler) => handler,
+                    Handler::Ordered(handler) => {
+                        // The caller has left a silent connection, and its later calls may have overtaken this one.
+                        let newest =
+                            peer.map(|it| it.newest_ordered.fetch_max(self.number, SeqCst));
+                        if newest > Some(self.number) {
+                            return refuse(Status::Busy);
+                        }
+                        handler(self.ordered.open(id, (self.from, group), request, Some(window)));
+                        return Ok(());
+                    }
+                };
                 let (cancel, canceled) = oneshot::channel();
-                running.insert(Some(cancel));
-                let call = Call { from: self.from, group, request };
+                self.running.insert(id, Some(cancel));
+                let call = Call { from: self.from, group, request: detach(request), reply: None };
                 let answering = answer(handler, call, self.bytes_max);
                 let answering = run(answering, room.backlog(name), canceled);
                 self.tasks.spawn(async move {
@@ -128,8 +160,12 @@ impl<M> Callee<'_, M> {
             Received::Cancel { id, was_partial } => {
                 if let Some(cancel) = self.running.get_mut(&id) {
                     *cancel = None;
-                } else if was_partial || (1..LANES).any(|it| self.outbox.remove(it, id).is_some()) {
-                    // An answer in lane 0 is short, and not worth the search.
+                } else if was_partial
+                    || self.ordered.cancel(id)
+                    // An answer in class 0 is short, and not worth the search.
+                    || (1..CLASSES).any(|it| self.outbox.remove(it, id).is_some())
+                    || (id == KNOWS_SPARE && !replace(&mut self.outbox.has_spare_lanes, true))
+                {
                     self.outbox.cancel(id);
                 }
             }

@@ -186,6 +186,59 @@ async fn a_large_call_on_a_slow_link_delays_no_message_and_no_smaller_call() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn no_body_waits_for_a_much_longer_one() {
+    for (long, short) in [(1 << 20, 20_000), (16 << 20, 1_100_000)] {
+        let (_line, [one, two]) = Line::between_members(Some(1 << 20), |_| {});
+        two.transport.answer_calls("get", |call| async move { Ok(body(call.group.0 as usize)) });
+        for is_request in [false, true] {
+            let call = |len: usize| {
+                let (answer, request) = if is_request { (0, len) } else { (len as u64, 0) };
+                one.transport.call_in(
+                    GroupId(answer),
+                    MemberId(2),
+                    "get",
+                    body(request),
+                    ms(60_000),
+                )
+            };
+            let start = Instant::now();
+            let short_call = async {
+                sleep(ms(10)).await;
+                call(short).await.map(|_| start.elapsed())
+            };
+            let (long, time) = tokio::join!(call(long), short_call);
+            // The two bodies share the line, and the socket holds 128 KiB.
+            assert!(long.is_ok() && time.unwrap() < ms(500 + short as u64 / 500), "{short}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn ordered_calls_keep_their_order_and_a_withdrawn_one_never_arrives() {
+    let (_line, [one, two]) = Line::between_members(Some(12_500_000), |_| {});
+    two.transport.answer_ordered_calls("length", |call| {
+        call.answer(Ok(call.request.len().to_string().into()));
+    });
+    let (sender, mut answers) = tokio::sync::mpsc::unbounded_channel();
+    let sink: Arc<dyn Fn(u64, Result<Bytes, (CallErrorKind, bool)>) + Send + Sync> =
+        Arc::new(move |token, answer| sender.send((token, answer.unwrap())).unwrap());
+    let to = (MemberId(2), GroupId(0));
+    let sizes = [3 << 20, 2 << 20, 1].into_iter().chain(9000..9600).chain([20_000, 2, 17_000]);
+    let mut calls = Vec::from_iter(sizes.map(|len: u64| {
+        let id = one.transport.begin_ordered_call(to, "length", body(len as usize), (&sink, len));
+        (len, id.unwrap())
+    }));
+    sleep(ms(50)).await;
+    // The first of these has begun to leave.
+    for (len, id) in [calls.remove(0), calls.remove(5)] {
+        assert!(one.transport.withdraw_call(to, id, (&sink, len), false));
+    }
+    for (len, _) in calls {
+        assert_eq!(answers.recv().await.unwrap(), (len, len.to_string().into()));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn slow_handlers_hold_back_only_calls_of_their_size() {
     for (len, room, other_len) in
         [(16 << 20, 4, 1 << 20), (1 << 20, 31, 0), (16 << 10, 963, 20_000)]

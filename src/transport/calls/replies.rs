@@ -1,0 +1,128 @@
+//! The way back for the answers of ordered calls, whose handlers have no task.
+//!
+//! `connections/callee.rs` moves the answers to its outbox.
+
+use super::frame::Status;
+use super::handlers::{Call, encode};
+use super::room::{Backlog, Unwritten};
+use crate::{GroupId, MemberId};
+use bytes::Bytes;
+use rustc_hash::FxHashMap;
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Waker;
+use tokio::sync::OwnedSemaphorePermit;
+
+/// The callee's end of the ordered calls of one connection. Dropping it cancels them.
+pub(crate) struct OpenCalls(Arc<Replies>);
+
+/// The id, the status and the body of an answer.
+pub(crate) type Ready = (u64, Status, Bytes, Unwritten);
+
+pub(crate) struct Replies {
+    bytes_max: usize,
+    backlog: Arc<Backlog>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The calls that are neither answered nor canceled, with their room.
+    open: FxHashMap<u64, Option<OwnedSemaphorePermit>>,
+    ready: Vec<Ready>,
+    waker: Option<Waker>,
+}
+
+impl OpenCalls {
+    pub(crate) fn new(bytes_max: usize) -> Self {
+        Self(Arc::new(Replies { bytes_max, backlog: Arc::default(), state: Mutex::default() }))
+    }
+
+    pub(crate) fn contains(&self, id: u64) -> bool {
+        self.0.state().open.contains_key(&id)
+    }
+
+    pub(crate) fn open(
+        &self,
+        id: u64,
+        (from, group): (MemberId, GroupId),
+        request: Bytes,
+        room: Option<OwnedSemaphorePermit>,
+    ) -> Call {
+        self.0.state().open.insert(id, room);
+        Call { from, group, request, reply: Some((self.0.clone(), id)) }
+    }
+
+    /// Returns whether the call was open. It then gets no answer.
+    pub(crate) fn cancel(&self, id: u64) -> bool {
+        self.0.state().open.remove(&id).is_some()
+    }
+
+    /// Passes on the answers that are ready. The next one wakes `waker`.
+    pub(crate) fn take_ready(&self, waker: &Waker, take: impl FnMut(Ready)) {
+        let mut state = self.0.state();
+        state.waker.get_or_insert_with(|| waker.clone()).clone_from(waker);
+        state.ready.drain(..).for_each(take);
+    }
+}
+
+impl Drop for OpenCalls {
+    fn drop(&mut self) {
+        let state = std::mem::take(&mut *self.0.state());
+        drop(state);
+    }
+}
+
+impl Replies {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl fmt::Debug for Replies {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Replies").finish_non_exhaustive()
+    }
+}
+
+/// Only the adapters use these methods, and only for ordered calls.
+#[doc(hidden)]
+impl Call {
+    /// Sends the answer or the text of an error. Only the first one counts.
+    pub fn answer(&self, result: Result<Bytes, String>) {
+        let Some((replies, id)) = &self.reply else { return };
+        let (status, body) = encode(result, replies.bytes_max);
+        let mut state = replies.state();
+        if state.open.remove(id).is_some() {
+            let unwritten = replies.backlog.clone().add(body.len());
+            state.ready.push((*id, status, body, unwritten));
+            let waker = state.waker.take();
+            drop(state);
+            waker.into_iter().for_each(Waker::wake);
+        }
+    }
+
+    /// Whether the caller still waits for an answer.
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        self.reply.as_ref().is_some_and(|(replies, id)| replies.state().open.contains_key(id))
+    }
+
+    /// Whether so many answers wait for the connection that the handler should not make a large one.
+    #[must_use]
+    pub fn is_congested(&self) -> bool {
+        self.reply.as_ref().is_some_and(|(replies, _)| replies.backlog.is_full())
+    }
+
+    /// Waits until the connection is not congested, or the call is no longer open.
+    pub async fn decongested(&self) {
+        let Some((replies, _)) = &self.reply else { return };
+        loop {
+            let drained = replies.backlog.drained.notified();
+            if !self.is_congested() || !self.is_open() {
+                return;
+            }
+            drained.await;
+        }
+    }
+}
