@@ -4,7 +4,7 @@ use crate::RaftTypes;
 use crate::wire::Ten;
 use futures_util::StreamExt;
 use openraft::async_runtime::WatchReceiver;
-use openraft::errors::{ClientWriteError, Fatal, RaftError};
+use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::{ClientWriteResponse, WriteOption};
 use openraft::storage::RaftStateMachine;
 use openraft::type_config::alias::LogIdOf;
@@ -21,9 +21,13 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Own<C, S> {
     fn check_running(&self) -> Result<(), NotWritten> {
         match &self.0.metrics().borrow_watched().running_state {
             Ok(()) => Ok(()),
-            Err(error) => Err(NotWritten::Refused(error.to_string())),
+            Err(_) => Err(NotWritten::Refused(NotWritten::STOPPED.to_owned())),
         }
     }
+}
+
+fn stopped<E>(_: E) -> NotWritten {
+    NotWritten::Unknown(NotWritten::STOPPED.to_owned())
 }
 
 fn not_written<C: RaftTypes>(error: ClientWriteError<C>) -> NotWritten {
@@ -58,7 +62,7 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Local<Ten<C>, C::R> for Own<C, S> {
             match self.0.client_write(command).await {
                 Ok(ClientWriteResponse { log_id, data, .. }) => Ok((log_id, data)),
                 Err(RaftError::APIError(error)) => Err(not_written(error)),
-                Err(error) => Err(NotWritten::Unknown(error.to_string())),
+                Err(fatal) => Err(stopped(fatal)),
             }
         })
     }
@@ -69,15 +73,14 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Local<Ten<C>, C::R> for Own<C, S> {
         answer: Answers<'a, LogIdOf<C>, C::R>,
     ) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            let (mut left, stopped) =
-                (commands.len(), |it: Fatal<C>| NotWritten::Unknown(it.to_string()));
+            let mut left = commands.len();
             let all = async {
                 self.check_running()?;
                 let results = self.0.client_write_many(commands, WriteOption::default());
                 let mut results = results.await.map_err(stopped)?;
                 while left > 0 {
-                    let result =
-                        results.next().await.unwrap_or(Err(Fatal::Stopped)).map_err(stopped)?;
+                    let result = results.next().await.ok_or_else(|| stopped(()))?;
+                    let result = result.map_err(stopped)?;
                     answer(result.map(|it| (it.log_id, it.response)).map_err(not_written));
                     left -= 1;
                 }
@@ -91,8 +94,11 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Local<Ten<C>, C::R> for Own<C, S> {
 
     fn read(&self) -> BoxFuture<'_, Result<Option<LogIdOf<C>>, BoxError>> {
         Box::pin(async move {
-            let linearizer = self.0.get_read_linearizer(ReadPolicy::ReadIndex).await?;
-            Ok(Some(linearizer.read_log_id().log_id().clone()))
+            match self.0.get_read_linearizer(ReadPolicy::ReadIndex).await {
+                Ok(linearizer) => Ok(Some(linearizer.read_log_id().log_id().clone())),
+                Err(RaftError::APIError(error)) => Err(error.into()),
+                Err(_) => Err(NotWritten::STOPPED.into()),
+            }
         })
     }
 

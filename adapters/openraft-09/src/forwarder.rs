@@ -2,6 +2,7 @@
 
 use crate::types::RaftTypes;
 use crate::wire::Nine;
+use openraft::error::RaftError;
 use openraft::impls::OneshotResponder;
 use openraft::{LogId, Raft, ServerState};
 use raftwire_openraft_core::BoxError;
@@ -41,6 +42,13 @@ fn unknown(error: impl ToString) -> NotWritten {
     NotWritten::Unknown(error.to_string())
 }
 
+fn text<I: openraft::NodeId>(error: RaftError<I, impl ToString>) -> String {
+    match error {
+        RaftError::APIError(error) => error.to_string(),
+        RaftError::Fatal(_) => NotWritten::STOPPED.to_owned(),
+    }
+}
+
 impl<C: RaftTypes<Responder = OneshotResponder<C>>> Local<Nine<C>, C::R> for Own<C> {
     fn current_leader(&self) -> Option<C::NodeId> {
         self.raft.server_metrics().borrow().current_leader.clone()
@@ -58,7 +66,7 @@ impl<C: RaftTypes<Responder = OneshotResponder<C>>> Local<Nine<C>, C::R> for Own
     fn write(&self, command: C::D) -> BoxFuture<'_, Written<LogId<C::NodeId>, C::R>> {
         Box::pin(async move {
             self.check_leading()?;
-            let written = self.raft.client_write(command).await.map_err(unknown)?;
+            let written = self.raft.client_write(command).await.map_err(|it| unknown(text(it)))?;
             Ok((written.log_id, written.data))
         })
     }
@@ -74,20 +82,12 @@ impl<C: RaftTypes<Responder = OneshotResponder<C>>> Local<Nine<C>, C::R> for Own
             }
             let mut receivers = Vec::with_capacity(commands.len());
             for command in commands {
-                receivers.push(self.raft.client_write_ff(command).await.map_err(unknown));
+                receivers.push(self.raft.client_write_ff(command).await.ok());
             }
             for receiver in receivers {
-                let written = async {
-                    let Ok(written) = receiver?.await else {
-                        // The raft has probably stopped. Then any request returns the reason.
-                        let fatal = Box::pin(self.raft.with_raft_state(|_| ())).await.err();
-                        return Err(
-                            fatal.map_or_else(|| unknown("raft has dropped the write"), unknown)
-                        );
-                    };
-                    written.map(|it| (it.log_id, it.data)).map_err(unknown)
-                };
-                answer(written.await);
+                let written = async { receiver?.await.ok() }.await;
+                let written = written.ok_or_else(|| unknown(NotWritten::STOPPED));
+                answer(written.and_then(|it| it.map(|it| (it.log_id, it.data)).map_err(unknown)));
             }
         })
     }
@@ -105,7 +105,7 @@ impl<C: RaftTypes<Responder = OneshotResponder<C>>> Local<Nine<C>, C::R> for Own
             if last.0 <= begun_before {
                 let number = self.rounds_begun.fetch_add(1, SeqCst) + 1;
                 let confirmed = self.raft.get_read_log_id().await;
-                *last = (number, confirmed.map(|it| it.0).map_err(|error| error.to_string()));
+                *last = (number, confirmed.map(|it| it.0).map_err(text));
             }
             Ok(last.1.clone()?)
         })

@@ -15,7 +15,7 @@ pub struct Error {
 
 /// The cause of an [`Error`]. It tells whether another attempt can succeed.
 ///
-/// **Check [`Error::may_have_run`] before each further attempt,** or a write may be applied twice.
+/// [`Error::may_have_run`] tells whether another attempt could apply a write twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ErrorKind {
@@ -141,11 +141,6 @@ impl Error {
 
     pub(crate) fn stopped() -> Self {
         Self::local(ErrorKind::Stopped, "the raft of this node has stopped")
-    }
-
-    /// Returns an error of this node, after which the command may still be applied.
-    pub(crate) fn unknown(reason: impl Display) -> Self {
-        Self { may_have_run: true, ..Self::local(ErrorKind::Failed, reason) }
     }
 
     /// Returns the cause, which tells the caller what to do.

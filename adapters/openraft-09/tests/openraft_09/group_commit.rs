@@ -190,6 +190,24 @@ async fn a_write_that_times_out_behind_a_sync_never_reaches_the_log() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_forwarded_write_that_is_dropped_behind_a_sync_never_reaches_the_log() {
+    let nodes = three(&distant(2 * MS), 100 * MS, true).await;
+    nodes[1].put("a", "1").await;
+    let write = async |key, delay_ms: u32, timeout_ms: u32| {
+        sleep(delay_ms * MS).await;
+        tokio::time::timeout(timeout_ms * MS, nodes[1].put(key, "1")).await.is_ok()
+    };
+    let results = tokio::join!(
+        write("a", 0, 5000),
+        write("b", 5, 5000),
+        write("dropped", 10, 30),
+        write("c", 10, 5000)
+    );
+    assert_eq!(results, (true, true, false, true));
+    assert!(nodes[0].pairs().keys().eq(["a", "b", "c"]));
+}
+
+#[tokio::test(start_paused = true)]
 async fn appends_replace_the_notices_although_each_takes_2_ms() {
     let links = distant(2 * MS);
     let nodes = three(&links, Duration::ZERO, false).await;

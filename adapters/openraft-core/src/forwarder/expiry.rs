@@ -18,6 +18,15 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
         Error::local(kind, format!("no success within {:?}: {reason}{cause}", self.timeout))
     }
 
+    /// Returns the error of a request whose last attempt has failed with `error`.
+    pub(super) fn gave_up(&self, error: &Error) -> Error {
+        let mut last = self.timed_out(&error.text);
+        if error.kind == ErrorKind::Refused {
+            last.kind = error.kind;
+        }
+        last
+    }
+
     /// Returns the error's kind, and a sentence about the cause to append to the error's text.
     fn likely_cause(&self) -> (ErrorKind, String) {
         if let Some(refusal) = self.refusal_of_quorum() {

@@ -3,18 +3,13 @@
 //! The leader encodes and decodes its own commands too. So no command enters the log that the followers cannot decode. Such an
 //! entry would stop the replication for good. The format may also refuse a command that would arrive changed.
 //!
-//! A remote call allocates, so the leader passes its own commands directly to its raft. If that is not possible, the leader
-//! calls itself like any other node. So a command has the same limits and errors on all nodes.
-//!
-//! If other writes are in progress, a new write joins a batch in the [`queue`]. With packing, batches also [gather](gathering)
-//! while raft syncs its log.
+//! Each write of another node is a call of its own, so it has its own deadline, answer and error. The [`line`] keeps the writes of
+//! a node in their order. At the leader, the [`intake`] passes the writes of all nodes to raft in batches, and may pack them.
 
-mod batch_call;
 mod expiry;
-mod gathering;
+mod intake;
+mod line;
 mod packing;
-mod parts;
-mod queue;
 mod restart;
 
 pub use packing::Packing;
@@ -22,37 +17,42 @@ pub use packing::Packing;
 use crate::error::{Error, ErrorKind};
 use crate::format::{BoxError, Coder};
 use crate::group::link::Link;
+use crate::group::replica::Route;
+use crate::host::calls::{TakesWrites, pass_write};
 use crate::host::groups::{BoxFuture, Forwarded};
-use crate::wire::forwarded::{Answer, READ, REST, ReadMark, WRITE, WRITES};
+use crate::wire::forwarded::{Answer, READ, ReadMark, WRITE};
 use crate::wire::id::member;
 use crate::wire::release::Release;
 use bytes::{Bytes, BytesMut};
-use gathering::Share;
-use parts::Parts;
-use queue::{Checked, Reply, Waiting};
+use intake::{Owner, Remote, Request};
+use line::{Command, Line, Outcome};
 use raftwire::MemberId;
-use raftwire::transport::CallErrorKind;
+use raftwire::transport::{Call, CallError, CallErrorKind};
 use restart::Restart;
 use std::fmt;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::future::poll_fn;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, timeout};
+use tokio::sync::mpsc;
+use tokio::task::unconstrained;
+use tokio::time::{Instant, timeout, timeout_at};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A longer timeout could overflow the clock.
+const TIMEOUT_MAX: Duration = Duration::from_hours(24 * 365 * 30);
+
 /// The pause before the next attempt at the same leader doubles within these limits.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
-const PAUSE_MAX: Duration = Duration::from_millis(200);
+const PAUSE_MAX: Duration = Duration::from_millis(50);
 
-/// A command above this size is forwarded in its own call, to avoid copying it into a batch.
-const BATCHED_BYTES_MAX: usize = 16 << 10;
+/// Commands and answers up to this size share a block of memory, here and in the transport.
+const SHARED_BYTES_MAX: usize = 2 << 10;
+const BLOCK_BYTES: usize = 8 << 10;
 
-/// The size of a block of the outbox. Each forwarder that has sent a command keeps one.
-const OUTBOX_BYTES: usize = 8 << 10;
-
-const ABANDONED: &str = "the Packing has panicked, or the runtime of the host has ended";
+const NO_RUNTIME: &str = "the runtime of the host has ended";
 
 /// The raft of this node, whose responses are of type `T`.
 #[doc(hidden)]
@@ -99,8 +99,15 @@ pub type Answers<'a, L, T> = &'a mut (dyn FnMut(Written<L, T>) + Send);
 pub enum NotWritten {
     /// The command is in no log.
     Refused(String),
+    /// The command is in no log, and another attempt would be refused too.
+    Invalid(String),
     /// Another leader may still commit the command.
     Unknown(String),
+}
+
+impl NotWritten {
+    /// Replaces the text of openraft's `Fatal`, which may quote the values in an error of the store.
+    pub const STOPPED: &str = "its raft has stopped: the log of that node tells why";
 }
 
 /// The inside of the `Forwarder` of each adapter, which documents the methods.
@@ -116,29 +123,25 @@ struct Shared<R: Release, T> {
     local: Arc<dyn Local<R, T>>,
     restart: Restart<R>,
     responses: Coder<T>,
-    /// How many writes of this node have not returned.
-    writing: AtomicUsize,
-    /// Whether this node was the leader at the last check. If so, new commands are prepared for the local raft.
-    was_leading: AtomicBool,
-    /// The writes that wait for a batch. The channel is unbounded, because its receiver empties it without waiting for raft.
-    queue: mpsc::UnboundedSender<Waiting<R, T>>,
-    /// The batches that wait until raft has stored the last pack. They would otherwise wait in raft's own unbounded queue.
-    gathering: mpsc::UnboundedSender<Share<R, T>>,
-    /// The block into which small commands for another node are copied.
-    outbox: Mutex<BytesMut>,
-    /// Until this time, no batch is sent to another node.
-    singly_until: Mutex<Option<Instant>>,
-    parts: Parts,
+    line: Mutex<Line<R, T>>,
+    /// Wakes the task of the line.
+    wakes: mpsc::Sender<()>,
+    /// Takes the results of the line's calls.
+    sink: Sink,
+    /// The channel is unbounded, because its receiver empties it without waiting for raft.
+    intake: mpsc::UnboundedSender<Request<R>>,
+    block: Mutex<BytesMut>,
     packing: Mutex<Option<Packing<R::Command, T>>>,
 }
 
-/// Counts a write until it returns or is cancelled.
-struct Writing<'a>(&'a AtomicUsize);
+type Sink = Arc<dyn Fn(u64, Result<Bytes, (CallErrorKind, bool)>) + Send + Sync>;
 
-impl Drop for Writing<'_> {
-    #[inline]
+/// The number of a write in the line. Dropping it cancels the write.
+struct Place<'a, R: Release, T: Send + 'static>(&'a Shared<R, T>, Option<u64>);
+
+impl<R: Release, T: Send + 'static> Drop for Place<'_, R, T> {
     fn drop(&mut self) {
-        self.0.fetch_sub(1, Relaxed);
+        drop(self.1.map(|number| self.0.leave(number)));
     }
 }
 
@@ -153,30 +156,35 @@ enum Failure {
 impl<R: Release, T: Send + 'static> Forwarder<R, T> {
     /// From now on the group also takes the requests of other nodes.
     pub fn new(link: Arc<Link<R>>, local: Arc<dyn Local<R, T>>, responses: Coder<T>) -> Self {
-        let (queue, waiting) = mpsc::unbounded_channel();
-        let (gathering, shares) = mpsc::unbounded_channel();
-        let shared = Arc::new(Shared {
-            link,
-            local,
-            restart: Restart::new(),
-            responses,
-            writing: AtomicUsize::new(0),
-            was_leading: AtomicBool::new(false),
-            queue,
-            gathering,
-            outbox: Mutex::default(),
-            singly_until: Mutex::default(),
-            parts: Parts::default(),
-            packing: Mutex::default(),
+        let ((wakes, woken), (intake, requests)) = (mpsc::channel(1), mpsc::unbounded_channel());
+        let shared = Arc::new_cyclic(|shared: &Weak<Shared<R, T>>| {
+            let shared = shared.clone();
+            Shared {
+                link,
+                local: local.clone(),
+                restart: Restart::new(),
+                responses,
+                line: Mutex::new(Line::new()),
+                wakes,
+                sink: Arc::new(move |number, result| {
+                    if let Some(shared) = shared.upgrade() {
+                        shared.called(number, result);
+                    }
+                }),
+                intake,
+                block: Mutex::default(),
+                packing: Mutex::default(),
+            }
         });
-        let (Link { host, group, .. }, early) = (&*shared.link, shared.clone());
+        let (Link { host, group, calls, .. }, early) = (&*shared.link, shared.clone());
         host.runtime.spawn(async move {
             early.restart.last_log_id(&*early.local).await;
         });
-        host.runtime.spawn(queue::run(Arc::downgrade(&shared), waiting));
-        if R::SYNCS_EACH_ENTRY {
-            host.runtime.spawn(gathering::run(Arc::downgrade(&shared), shares));
-        }
+        host.runtime.spawn(line::run(Arc::downgrade(&shared), local.clone(), woken));
+        host.runtime.spawn(intake::run(Arc::downgrade(&shared), local, requests));
+        let groups = host.groups.clone();
+        host.transport.answer_ordered_calls(WRITE, move |call| pass_write(&groups, call));
+        calls.take_writes(Arc::downgrade(&shared) as _);
         if let Some(group) = host.groups.all().get_mut(group) {
             group.forwarded = Some(shared.clone());
         }
@@ -201,112 +209,58 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
     }
 
     pub async fn write(&self, command: R::Command) -> Result<(R::LogId, T), Error> {
-        let Shared { writing, queue, .. } = &*self.shared;
-        let (others, _writing) = (writing.fetch_add(1, Relaxed), Writing(writing));
-        if others == 0 {
-            return self.write_alone(command, Instant::now()).await;
-        }
-        let checked = match self.check(&command)? {
-            Checked::Encoded(bytes) if bytes.len() > BATCHED_BYTES_MAX => {
-                drop(command);
-                // No batch runs for this write. So update `was_leading` here.
-                self.look_up_leader();
-                return self.send_alone(bytes, Instant::now()).await;
-            }
-            checked => checked,
+        let (shared, start) = (&*self.shared, Instant::now());
+        let deadline = start + self.timeout.min(TIMEOUT_MAX);
+        let (number, alone) = {
+            let Link { host, codec, .. } = &*shared.link;
+            let is_own = shared.leads();
+            let copy = is_own.then(|| codec.commands.for_own_raft(&command, host.call_bytes_max));
+            let copy = copy.flatten();
+            let command = match command {
+                command if copy.is_some() => Command::Plain(command),
+                command => Command::Encoded(shared.encode(&command)?),
+            };
+            shared.join(command, copy, (start, deadline))
         };
-        let (caller, reply) = oneshot::channel();
-        if queue.send(Waiting { command: checked, timeout: self.timeout, caller }).is_err() {
-            return self.write_alone(command, Instant::now()).await;
-        }
-        match reply.await.map_err(|_| Error::unknown(ABANDONED))? {
-            Reply::Written(log_id, response) => Ok((log_id, response)),
-            Reply::Failed(error) => Err(error),
-            Reply::NotTaken(start) if self.left(start) <= PAUSE_MIN.min(self.timeout / 2) => {
-                Err(self.timed_out("no leader has taken the command"))
+        let mut place = Place(shared, Some(number));
+        let ended = async {
+            if let Some(command) = alone {
+                // If tokio made this write yield, a later one could reach raft first.
+                let written = unconstrained(shared.local.write(command)).await;
+                shared.written(number, written);
             }
-            Reply::NotTaken(start) => self.write_alone(command, start).await,
-        }
-    }
-
-    /// Checks a command for the queue.
-    fn check(&self, command: &R::Command) -> Result<Checked<R::Command>, Error> {
-        let Link { host, codec, .. } = &*self.shared.link;
-        if self.shared.was_leading.load(Relaxed)
-            && let Some((copy, bytes)) = codec.commands.for_own_raft(command, host.call_bytes_max)
-        {
-            return Ok(Checked::Own(copy, bytes));
-        }
-        self.encode(command).map(Checked::Encoded)
-    }
-
-    /// Encodes a command for another node. Copies the result out of the pooled buffer, which a slow call would otherwise block.
-    fn encode(&self, command: &R::Command) -> Result<Bytes, Error> {
-        let commands = &self.shared.link.codec.commands;
-        let bytes = commands.for_leader(command)?;
-        if commands.write.is_none() {
-            return Ok(bytes);
-        }
-        if bytes.len() > OUTBOX_BYTES / 4 {
-            return Ok(Bytes::copy_from_slice(&bytes));
-        }
-        let outbox = &mut *lock(&self.shared.outbox);
-        if outbox.capacity() < bytes.len() {
-            outbox.reserve(OUTBOX_BYTES);
-        }
-        outbox.extend_from_slice(&bytes);
-        Ok(outbox.split().freeze())
-    }
-
-    async fn write_alone(
-        &self,
-        command: R::Command,
-        start: Instant,
-    ) -> Result<(R::LogId, T), Error> {
-        let Link { host, codec, .. } = &*self.shared.link;
-        if let Some((leader, true)) = self.look_up_leader()
-            && let Some((copy, _)) = codec.commands.for_own_raft(&command, host.call_bytes_max)
-        {
-            match timeout(self.left(start), self.shared.local.write(copy)).await {
-                Ok(Ok(written)) => return Ok(written),
-                Ok(Err(NotWritten::Refused(_))) => {}
-                Ok(Err(NotWritten::Unknown(reason))) => {
-                    return Err(Error::failed(&leader, reason));
+            poll_fn(|cx| lock(&shared.line).poll(number, cx)).await;
+        };
+        let _ = timeout_at(deadline, ended).await;
+        place.1 = None;
+        match shared.leave(number) {
+            Outcome::Written(log_id, response) => Ok((log_id, response)),
+            Outcome::Answered(target, log_id, response) => {
+                match (shared.responses.decode)(detach(response, &shared.responses)) {
+                    Ok(response) => Ok((log_id, response)),
+                    Err(it) => Err(Error::failed(
+                        &target.leader,
+                        format!("cannot decode the response: {it}"),
+                    )),
                 }
-                Err(_) => return Err(self.unanswered(&leader)),
             }
+            Outcome::Failed(error) => Err(error),
+            Outcome::NotTaken(Some(error)) => Err(self.gave_up(&error)),
+            Outcome::NotTaken(None) => Err(match shared.local.current_leader() {
+                Some(leader) => {
+                    self.timed_out(format_args!("node {leader}: it has not got the command"))
+                }
+                None => self.timed_out("this node knows no leader"),
+            }),
+            Outcome::Unanswered(target) => Err(self.unanswered(&target.leader)),
         }
-        let encoded = self.encode(&command)?;
-        drop(command);
-        self.send_alone(encoded, start).await
-    }
-
-    async fn send_alone(&self, command: Bytes, start: Instant) -> Result<(R::LogId, T), Error> {
-        // This future is large. Without the box, it would also enlarge the future of every local write.
-        let (leader, answer) = Box::pin(self.ask_leader(Some(command), start)).await?;
-        self.read_response(&leader, answer)
-    }
-
-    fn read_response(&self, leader: &R::Id, answer: Answer) -> Result<(R::LogId, T), Error> {
-        let (written, decode) =
-            (self.shared.link.codec.read_written(answer), self.shared.responses.decode);
-        let written = written.and_then(|(id, bytes)| Ok((id, decode(bytes)?)));
-        written.map_err(|it| Error::failed(leader, format!("cannot decode the response: {it}")))
-    }
-
-    /// Returns the leader, and whether it is this forwarder's raft.
-    fn look_up_leader(&self) -> Option<(R::Id, bool)> {
-        let leader = self.shared.local.current_leader()?;
-        let is_own = self.answers_for(&leader);
-        self.shared.was_leading.store(is_own, Relaxed);
-        Some((leader, is_own))
     }
 
     pub async fn ensure_linearizable(&self) -> Result<(), Error> {
         let start = Instant::now();
         let Shared { link, local, .. } = &*self.shared;
         loop {
-            let (leader, answer) = self.ask_leader(None, start).await?;
+            let (leader, answer) = self.ask_leader(start).await?;
             let mark = link.codec.read_confirmed(answer);
             let (count, has_log_id) = (mark.count, mark.log_id.is_some());
             let applied = tokio::select! {
@@ -324,26 +278,15 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
         }
     }
 
-    /// Returns whether a call to `node` would reach this forwarder's raft. The host may have stopped, or have a new network.
-    fn answers_for(&self, node: &R::Id) -> bool {
-        let Link { host, group, calls, .. } = &*self.shared.link;
-        member(node) == self.shared.link.own()
-            && host.groups.all().get(group).is_some_and(|it| Arc::ptr_eq(&it.calls, calls))
-    }
-
-    /// Sends a command or a read until a leader takes it.
-    async fn ask_leader(
-        &self,
-        command: Option<Bytes>,
-        start: Instant,
-    ) -> Result<(R::Id, Answer), Error> {
+    /// Sends a read until a leader confirms it.
+    async fn ask_leader(&self, start: Instant) -> Result<(R::Id, Answer), Error> {
         let (mut leader, mut pause) = (self.wait_for_leader(start).await?, PAUSE_MIN);
         loop {
             let attempt = tokio::select! {
                 biased;
-                attempt = self.ask(&leader, command.clone(), self.left(start)) => attempt,
-                // An old leader may never answer. Only a read can be sent to the next one meanwhile.
-                Some(next) = async { self.shared.local.leader(Some(&leader)).await }, if command.is_none() => {
+                attempt = self.ask(&leader, start) => attempt,
+                // An old leader may never answer.
+                Some(next) = async { self.shared.local.leader(Some(&leader)).await } => {
                     let reason = format!("node {next} has replaced it as the leader");
                     Err(Failure::Passing(Error::unavailable(&leader, reason)))
                 }
@@ -358,78 +301,20 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
             if let Ok(next) = next.await {
                 leader = next.ok_or_else(Error::stopped)?;
             }
-            // A further attempt would time out at once. The caller would then not know whether the command is applied.
             if self.left(start) <= pause {
-                let mut last = self.timed_out(error.text);
-                if error.kind == ErrorKind::Refused {
-                    last.kind = error.kind;
-                }
-                return Err(last);
+                return Err(self.gave_up(&error));
             }
             pause = PAUSE_MAX.min(pause * 2);
         }
     }
 
-    /// Returns whether the leader needs the old network. During a switch, the first request waits briefly for a dial.
-    ///
-    /// A call through raftwire would wait for a slow name lookup. The old network would start its own lookup only after that.
-    async fn is_old(&self, leader: &R::Id, member: MemberId) -> bool {
-        const DIAL_WAIT_MAX: Duration = Duration::from_millis(100);
-        let (link, host) = (&self.shared.link, &self.shared.link.host);
-        if host.is_switching.load(Relaxed)
-            && host.transport.is_presumed_old(member).is_none()
-            && link.dial(leader, member).is_ok()
-        {
-            let known = host.transport.presumption_changed(member, None);
-            let _ = Box::pin(timeout(DIAL_WAIT_MAX, known)).await;
-        }
-        host.is_presumed_old(member)
-    }
-
-    async fn ask(
-        &self,
-        leader: &R::Id,
-        command: Option<Bytes>,
-        within: Duration,
-    ) -> Result<Answer, Failure> {
-        use CallErrorKind::{NameTooLong, RequestTooLarge, Stopped, Timeout, Unsupported};
-        let (host, is_write) = (&self.shared.link.host, command.is_some());
-        let failed =
-            |kind: &CallErrorKind, may_have_run| Error::of_call(leader, kind, may_have_run);
-        let passing = |reason| Failure::Passing(Error::unavailable(leader, reason));
-        let route = self.shared.link.reach_leader(leader).map_err(passing)?;
-        if self.is_old(leader, route.host).await {
-            return Err(Failure::Final(Error::old_peer(leader)));
-        }
-        let name = if is_write { WRITE } else { READ };
-        let call = host.transport.call_in(
-            route.inbox,
-            route.host,
-            name,
-            command.unwrap_or_default(),
-            within,
-        );
-        let answer = call.await.map_err(|error| match error.kind {
-            Timeout(_) if is_write && error.may_have_run => Failure::Final(self.unanswered(leader)),
-            _ if is_write && error.may_have_run => Failure::Final(failed(&error.kind, true)),
-            _ if host.has_met_old_peer(&error) => {
-                // The transport watches a peer. So later requests need not wait for a dial of their own.
-                let _ = self.shared.link.dial(leader, route.host);
-                Failure::Final(Error::old_peer(leader))
-            }
-            NameTooLong | RequestTooLarge { .. } | Stopped | Unsupported => {
-                Failure::Final(failed(&error.kind, false))
-            }
-            _ => Failure::Passing(failed(&error.kind, false).followed_by(error.circumstances())),
-        })?;
-        let unreadable = |it| Failure::Final(Error::new(ErrorKind::Failed, leader, it, is_write));
-        match Answer::read(answer).map_err(unreadable)? {
-            Answer { refusal: Some(reason), is_final: true, .. } => {
-                Err(Failure::Final(Error::invalid(leader, reason)))
-            }
-            Answer { refusal: Some(reason), .. } => Err(passing(reason)),
-            answer => Ok(answer),
-        }
+    async fn ask(&self, leader: &R::Id, start: Instant) -> Result<Answer, Failure> {
+        let (shared, transport) = (&self.shared, &self.shared.link.host.transport);
+        let _ = timeout(self.left(start), shared.detect_old(leader)).await;
+        let Route { host, inbox } = shared.reach(leader)?;
+        let answer = transport.call_in(inbox, host, READ, Bytes::new(), self.left(start)).await;
+        let answer = answer.map_err(|error| shared.failure(leader, &error, false))?;
+        Shared::<R, T>::read_answer(leader, answer, false)
     }
 
     fn left(&self, start: Instant) -> Duration {
@@ -437,27 +322,137 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
     }
 }
 
-impl<R: Release, T: Send + 'static> Forwarded for Shared<R, T> {
-    fn answer(&self, name: &str, request: Bytes) -> BoxFuture<'_, Result<Bytes, BoxError>> {
-        match name {
-            WRITES => Box::pin(self.answer_batch(request)),
-            REST => Box::pin(async move { self.parts.next(&request) }),
-            WRITE => Box::pin(async move {
-                let answer = match self.link.codec.commands.at_leader(request) {
-                    Ok(command) => self.answer_of(self.local.write(command).await)?,
-                    Err(error) => Answer::undecodable(&error),
-                };
-                Ok(answer.into_bytes())
-            }),
-            _ => Box::pin(async move {
-                let answer = match self.restart.read(&*self.local).await {
-                    Ok(log_id) => self.link.codec.confirmed(log_id.as_ref()),
-                    Err(error) => Answer::refused(error.to_string(), false),
-                };
-                Ok(answer.into_bytes())
-            }),
+impl<R: Release, T: Send + 'static> Shared<R, T> {
+    fn leads(&self) -> bool {
+        self.local.current_leader().is_some_and(|it| member(&it) == self.link.own())
+    }
+
+    /// Encodes a command for another node. Copies the result out of the pooled buffer, which a slow call would otherwise block.
+    fn encode(&self, command: &R::Command) -> Result<Bytes, Error> {
+        let commands = &self.link.codec.commands;
+        let bytes = commands.for_leader(command)?;
+        if commands.write.is_none() {
+            return Ok(bytes);
+        }
+        Ok(self.allocate(bytes.len(), |out| out.extend_from_slice(&bytes)))
+    }
+
+    /// Returns the `length` bytes that `write` appends.
+    fn allocate(&self, length: usize, write: impl FnOnce(&mut BytesMut)) -> Bytes {
+        if length > SHARED_BYTES_MAX {
+            let mut own = BytesMut::with_capacity(length);
+            write(&mut own);
+            return own.freeze();
+        }
+        let block = &mut *lock(&self.block);
+        if block.capacity() < length {
+            block.reserve(BLOCK_BYTES);
+        }
+        write(block);
+        block.split().freeze()
+    }
+
+    /// Returns whether a call to `node` would reach this forwarder's raft. The host may have stopped, or have a new network.
+    fn answers_for(&self, node: &R::Id) -> bool {
+        let Link { host, group, calls, .. } = &*self.link;
+        member(node) == self.link.own()
+            && host.groups.all().get(group).is_some_and(|it| Arc::ptr_eq(&it.calls, calls))
+    }
+
+    fn may_be_old(&self, member: MemberId) -> bool {
+        let host = &self.link.host;
+        host.is_switching.load(Relaxed) && host.transport.is_presumed_old(member).is_none()
+    }
+
+    /// During a switch, waits briefly for the dial that tells whether the leader needs the old network.
+    ///
+    /// A call through raftwire would wait for a slow name lookup. The old network would start its own lookup only after that.
+    async fn detect_old(&self, leader: &R::Id) {
+        const DIAL_WAIT_MAX: Duration = Duration::from_millis(100);
+        if self.link.host.is_switching.load(Relaxed)
+            && let Ok(Route { host, .. }) = self.link.reach_leader(leader)
+            && host != self.link.host.id
+            && self.may_be_old(host)
+            && self.link.dial(leader, host).is_ok()
+        {
+            let known = self.link.host.transport.presumption_changed(host, None);
+            let _ = Box::pin(timeout(DIAL_WAIT_MAX, known)).await;
         }
     }
+
+    fn reach(&self, leader: &R::Id) -> Result<Route, Failure> {
+        match self.link.reach_leader(leader) {
+            Ok(route) if self.link.host.is_presumed_old(route.host) => {
+                Err(Failure::Final(Error::old_peer(leader)))
+            }
+            route => route.map_err(|reason| Failure::Passing(Error::unavailable(leader, reason))),
+        }
+    }
+
+    fn failure(&self, leader: &R::Id, error: &CallError, is_write: bool) -> Failure {
+        use CallErrorKind::{NameTooLong, RequestTooLarge, Stopped, Unsupported};
+        let failed = |may_have_run| Error::of_call(leader, &error.kind, may_have_run);
+        match error.kind {
+            _ if is_write && error.may_have_run => Failure::Final(failed(true)),
+            _ if self.link.host.has_met_old_peer(error) => {
+                // The transport watches a peer. So later requests need not wait for a dial of their own.
+                let _ = self.link.dial(leader, error.peer);
+                Failure::Final(Error::old_peer(leader))
+            }
+            NameTooLong | RequestTooLarge { .. } | Stopped | Unsupported => {
+                Failure::Final(failed(false))
+            }
+            _ => Failure::Passing(failed(false).followed_by(error.circumstances())),
+        }
+    }
+
+    fn read_answer(leader: &R::Id, answer: Bytes, is_write: bool) -> Result<Answer, Failure> {
+        let unreadable = |it| Failure::Final(Error::new(ErrorKind::Failed, leader, it, is_write));
+        match Answer::read(answer).map_err(unreadable)? {
+            Answer { refusal: Some(reason), is_final: true, .. } => {
+                Err(Failure::Final(Error::invalid(leader, reason)))
+            }
+            Answer { refusal: Some(reason), .. } => {
+                Err(Failure::Passing(Error::unavailable(leader, reason)))
+            }
+            answer => Ok(answer),
+        }
+    }
+}
+
+impl<R: Release, T: Send + 'static> TakesWrites for Shared<R, T> {
+    fn take(&self, call: Call) {
+        let _ = self.intake.send(Request { owner: Owner::Remote(Remote(Some(call))), copy: None });
+    }
+}
+
+impl<R: Release, T: Send + 'static> Forwarded for Shared<R, T> {
+    fn answer(&self, name: &str, _: Bytes) -> BoxFuture<'_, Result<Bytes, BoxError>> {
+        let (is_read, is_write) = (name == READ, name == WRITE);
+        Box::pin(async move {
+            let answer = match is_read {
+                true => match self.restart.read(&*self.local).await {
+                    Ok(log_id) => self.link.codec.confirmed(log_id.as_ref()),
+                    Err(error) => Answer::refused(error.to_string(), false),
+                },
+                false if is_write => Answer::refused("its forwarder is starting".into(), false),
+                // After an empty answer to a batch, release 0.1.6 sends each write singly.
+                false => Answer::default(),
+            };
+            Ok(answer.into_bytes())
+        })
+    }
+}
+
+/// Copies a small value if the decoded one may keep its bytes. Otherwise it would keep a whole block alive.
+fn detach<T>(bytes: Bytes, coder: &Coder<T>) -> Bytes {
+    let is_shared = coder.write.is_none() && bytes.len() <= SHARED_BYTES_MAX;
+    if is_shared { Bytes::copy_from_slice(&bytes) } else { bytes }
+}
+
+/// Turns a panic in the application's format or packing into an error, so that it fails no other write.
+fn catch_panic<T>(run: impl FnOnce() -> Result<T, BoxError>) -> Result<T, BoxError> {
+    catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|_| Err("the format has panicked".into()))
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

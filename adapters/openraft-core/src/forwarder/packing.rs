@@ -1,9 +1,13 @@
 //! Lets the commands of a batch share entries of the log.
 
-use super::{Answers, NotWritten, Shared, Written};
-use crate::wire::id::member;
+use super::intake::{Owner, Remote};
+use super::line::Checked;
+use super::{NotWritten, Shared, Written, catch_panic};
 use crate::wire::release::Release;
+use bytes::Bytes;
+use std::collections::VecDeque;
 use std::fmt;
+use std::sync::Arc;
 
 /// The maximum total size of the commands that share one entry.
 const PACK_BYTES_MAX: usize = 32 << 10;
@@ -50,84 +54,85 @@ impl<C, T> Packing<C, T> {
     pub const fn new(pack: fn(Vec<C>) -> C, unpack: fn(T, usize) -> Vec<T>) -> Self {
         Self { pack, unpack }
     }
+}
 
-    /// Splits the result of an entry with `count` commands, and calls `answer` once for each command.
-    fn share<L: Clone>(self, written: Written<L, T>, count: usize, answer: Answers<'_, L, T>) {
-        let error = match written {
-            Ok((log_id, response)) if count > 1 => match (self.unpack)(response, count) {
-                all if all.len() == count => {
-                    return all.into_iter().for_each(|it| answer(Ok((log_id.clone(), it))));
-                }
-                all => NotWritten::Unknown(format!(
-                    "its Packing has returned {} responses for {count} commands",
-                    all.len()
-                )),
-            },
-            Ok(single) => return answer(Ok(single)),
-            Err(error) => error,
-        };
-        (0..count).for_each(|_| answer(Err(error.clone())));
-    }
+/// The callers of a batch of entries.
+pub(super) struct Owners<R: Release, T> {
+    packing: Option<Packing<R::Command, T>>,
+    /// Each caller, with the number of commands in its entry.
+    all: VecDeque<(Owner<R>, usize)>,
 }
 
 impl<R: Release, T: Send + 'static> Shared<R, T> {
-    /// Writes checked commands, each with its encoded length, to the raft of this node. Answers them in their order.
-    pub(super) async fn write_packed(
-        &self,
-        commands: Vec<(R::Command, usize)>,
-        answer: Answers<'_, R::LogId, T>,
-    ) {
-        let packing = *super::lock(&self.packing);
-        // Only the leader gathers commands. A follower must refuse them at once, even if its disk hangs.
-        let leads = || self.local.current_leader().is_some_and(|it| member(&it) == self.link.own());
-        if R::SYNCS_EACH_ENTRY && packing.is_some() && leads() {
-            self.write_gathered(commands, answer).await;
-        } else {
-            self.write_now(packing, commands, answer).await;
-        }
-    }
-
-    pub(super) async fn write_now(
-        &self,
+    /// Returns the entries for these commands, in their order.
+    pub(super) fn pack(
+        self: &Arc<Self>,
         packing: Option<Packing<R::Command, T>>,
-        commands: Vec<(R::Command, usize)>,
-        answer: Answers<'_, R::LogId, T>,
-    ) {
-        let Some(packing) = packing else {
-            return self
-                .local
-                .write_all(commands.into_iter().map(|it| it.0).collect(), answer)
-                .await;
-        };
-        let (mut commands, mut entries, mut counts) =
-            (commands.into_iter(), Vec::new(), Vec::new());
-        let mut refused = 0;
+        commands: Vec<(Owner<R>, Checked<R>)>,
+    ) -> (Vec<R::Command>, Owners<R, T>) {
+        let (mut entries, mut all) =
+            (Vec::with_capacity(commands.len()), VecDeque::with_capacity(commands.len()));
+        let mut commands = commands.into_iter();
         while commands.len() > 0 {
-            let count = pack_length(commands.as_slice().iter().map(|it| it.1));
-            let mut taken = commands.by_ref().take(count).map(|it| it.0);
-            let entry = if count == 1 {
-                taken.next()
-            } else {
-                // Commands that pass the check alone may fail together, for example because the pack is nested deeper.
-                let pack = (packing.pack)(taken.collect());
-                self.link.codec.commands.for_own_raft(&pack, usize::MAX).map(|it| it.0)
+            let count =
+                packing.map_or(1, |_| pack_length(commands.as_slice().iter().map(|it| it.1.1)));
+            let taken = commands.by_ref().take(count).map(|(owner, (command, _))| {
+                all.push_back((owner, count));
+                command
+            });
+            let Some(packing) = packing.filter(|_| count > 1) else {
+                entries.extend(taken);
+                continue;
             };
-            let Some(entry) = entry else {
-                refused = count + commands.len();
-                break;
-            };
-            entries.push(entry);
-            counts.push(count);
+            let (taken, coder) = (Vec::from_iter(taken), &self.link.codec.commands);
+            // Commands that pass the check alone may fail together, for example because the pack is nested deeper.
+            match catch_panic(|| Ok(coder.for_own_raft(&(packing.pack)(taken), usize::MAX))) {
+                Ok(Some((pack, _))) => entries.push(pack),
+                _ => {
+                    let owners = all.split_off(all.len() - count).into_iter();
+                    for (owner, (command, _)) in owners.filter_map(|it| self.copy(it.0)) {
+                        entries.push(command);
+                        all.push_back((owner, 1));
+                    }
+                }
+            }
         }
-        drop(commands);
-        let mut counts = counts.into_iter();
-        let mut share = |written| packing.share(written, counts.next().unwrap_or(1), answer);
-        if !entries.is_empty() {
-            self.local.write_all(entries, &mut share).await;
+        // The requests are no longer needed, and the commit may take long.
+        for (owner, _) in &mut all {
+            if let Owner::Remote(Remote(Some(call))) = owner {
+                call.request = Bytes::new();
+            }
         }
-        // Their callers send each of these commands again, in an entry of its own.
-        let refusal = NotWritten::Refused("the format cannot carry the pack".to_owned());
-        (0..refused).for_each(|_| answer(Err(refusal.clone())));
+        (entries, Owners { packing, all })
+    }
+}
+
+impl<R: Release, T> Owners<R, T> {
+    /// Splits the result of the next entry, and calls `reply` once for each of its commands.
+    pub(super) fn share(
+        &mut self,
+        written: Written<R::LogId, T>,
+        mut reply: impl FnMut(Owner<R>, Written<R::LogId, T>),
+    ) {
+        let count = self.all.front().map_or(0, |it| it.1);
+        let mut reply = |written| self.all.pop_front().map(|it| reply(it.0, written)).unwrap_or(());
+        let error = match (written, self.packing.filter(|_| count > 1)) {
+            (written, None) => return reply(written),
+            (Err(error), _) => error,
+            (Ok((log_id, response)), Some(packing)) => {
+                NotWritten::Unknown(match catch_panic(|| Ok((packing.unpack)(response, count))) {
+                    Ok(all) if all.len() == count => {
+                        return all.into_iter().for_each(|it| reply(Ok((log_id.clone(), it))));
+                    }
+                    Ok(all) => format!(
+                        "its Packing has returned {} responses for {count} commands",
+                        all.len()
+                    ),
+                    Err(_) => "its Packing has panicked".to_owned(),
+                })
+            }
+        };
+        (0..count).for_each(|_| reply(Err(error.clone())));
     }
 }
 

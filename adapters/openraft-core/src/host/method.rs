@@ -27,7 +27,7 @@ impl<Q, A> Method<Q, A> {
     }
 
     fn encode(&self, node: &impl Display, request: &Q) -> Result<Bytes, Error> {
-        (self.request.encode)(request).map_err(|it| {
+        self.request.encode_checked(request).map_err(|it| {
             self.unsent(ErrorKind::Invalid, node, format_args!("cannot encode the request: {it}"))
         })
     }
@@ -102,7 +102,7 @@ impl Host {
             async move {
                 let answer =
                     answer.map_err(|it| format!("cannot decode the request: {it}"))?.await?;
-                let answer = (method.answer.encode)(&answer);
+                let answer = method.answer.encode_checked(&answer);
                 Ok(answer.map_err(|error| format!("cannot encode the answer: {error}"))?)
             }
         });

@@ -1,16 +1,4 @@
-//! Writes and reads that are forwarded, and their answers. The request of a single write is only the command.
-//!
-//! The test `a_batch_has_the_drawn_bytes` checks this batch of two commands, and its answers:
-//!
-//! ```text
-//! request   0a 01 61      0a 01 62      10 40
-//!           command "a"   command "b"   bytes_max 64
-//!
-//! answers   07       1a 02 18 09       22 01 78       04       0a 02 6e 6f
-//!           length   log_id, index 9   response "x"   length   refusal "no"
-//! ```
-//!
-//! The answers travel in parts, and `forwarder/parts.rs` ends each part with a ticket of 8 bytes.
+//! Writes and reads that are forwarded, and their answers. The request of a write is only the command.
 
 use super::append::next_index;
 use super::details::LogId;
@@ -23,33 +11,10 @@ use prost::Message;
 /// The names of the calls.
 pub(crate) const WRITE: &str = "raftwire.write";
 pub(crate) const READ: &str = "raftwire.read";
+
+/// Release 0.1.6 tries these calls for a batch of writes, and then sends each write singly.
 pub(crate) const WRITES: &str = "raftwire.writes";
 pub(crate) const REST: &str = "raftwire.rest";
-
-/// The limits of one [`Writes`] request. The size includes each command's protobuf tag and length prefix.
-pub(crate) const BATCH_WRITES_MAX: usize = 1024;
-pub(crate) const BATCH_BYTES_MAX: usize = 256 << 10;
-pub(crate) const COMMAND_PREFIX_BYTES: usize = 4;
-
-#[derive(Clone, PartialEq, Message)]
-pub(crate) struct Writes {
-    #[prost(bytes = "bytes", repeated, tag = "1")]
-    pub(crate) commands: Vec<Bytes>,
-    /// The caller's limit for the answer of a call.
-    #[prost(uint64, tag = "2")]
-    pub(crate) bytes_max: u64,
-}
-
-impl Writes {
-    pub(crate) fn read(bytes: Bytes) -> Result<Self, BoxError> {
-        // Check the size before decoding, because even empty commands use memory. The extra 1 KiB is for the other fields.
-        let writes =
-            (bytes.len() <= BATCH_BYTES_MAX + 1024).then(|| Self::decode(bytes)).transpose()?;
-        Ok(writes
-            .filter(|it| it.commands.len() <= BATCH_WRITES_MAX)
-            .ok_or("the batch is too large")?)
-    }
-}
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Answer {
@@ -66,22 +31,11 @@ pub(crate) struct Answer {
     /// How many entries a node must apply before it reads.
     #[prost(uint64, tag = "5")]
     pub(crate) applied: u64,
-    /// The error of one write in a batch. The command may still have been applied.
-    #[prost(string, optional, tag = "6")]
-    pub(crate) failure: Option<String>,
 }
 
 impl Answer {
     pub(crate) fn refused(reason: String, is_final: bool) -> Self {
         Self { refusal: Some(reason), is_final, ..Self::default() }
-    }
-
-    pub(crate) fn undecodable(error: &BoxError) -> Self {
-        Self::refused(one_line(&format!("cannot decode the command: {error}")), true)
-    }
-
-    pub(crate) fn failed(error: BoxError) -> Self {
-        Self { failure: Some(one_line(&error.to_string())), ..Self::default() }
     }
 
     pub(crate) fn into_bytes(self) -> Bytes {
@@ -92,18 +46,7 @@ impl Answer {
     pub(crate) fn read(bytes: Bytes) -> Result<Self, BoxError> {
         let mut answer = Self::decode(bytes)?;
         answer.refusal = answer.refusal.map(|text| one_line(&text));
-        answer.failure = answer.failure.map(|text| one_line(&text));
         Ok(answer)
-    }
-
-    /// Removes and decodes the next answer of a batch. After an invalid length prefix, it discards the remaining bytes.
-    pub(crate) fn read_next(answers: &mut Bytes) -> Result<Self, BoxError> {
-        let length = prost::decode_length_delimiter(&mut *answers).ok();
-        let Some(length) = length.filter(|it| *it <= answers.len()) else {
-            answers.clear();
-            return Err("its answer ends too early".into());
-        };
-        Self::read(answers.split_to(length))
     }
 }
 
@@ -143,25 +86,5 @@ impl<R: Release> Codec<R> {
 
     pub(crate) fn read_written(&self, answer: Answer) -> Result<(R::LogId, Bytes), BoxError> {
         Ok((self.read_log_id(answer.log_id)?.ok_or("it has no log id")?, answer.response))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use bytes::BytesMut;
-
-    #[test]
-    fn a_batch_has_the_drawn_bytes() {
-        let writes = Writes { commands: vec!["a".into(), "b".into()], bytes_max: 64 };
-        assert_eq!(format!("{:x}", Bytes::from(writes.encode_to_vec())), "0a01610a01621040");
-
-        let log_id = Some(LogId { index: 9, ..LogId::default() });
-        let written = Answer { log_id, response: "x".into(), ..Answer::default() };
-        let mut answers = BytesMut::new();
-        for answer in [written, Answer::refused("no".into(), false)] {
-            answer.encode_length_delimited(&mut answers).unwrap();
-        }
-        assert_eq!(format!("{answers:x}"), "071a021809220178040a026e6f");
     }
 }

@@ -1,12 +1,13 @@
 //! Writes that begin together, with and without packing.
 
 use super::cluster::{MINUTE, Node, bind, group, put, settings};
-use super::simulated::{MS, cluster};
+use super::simulated::{MS, cluster, on_lan};
 use crate::adapter::{BoxError, ClusterId, Error, ErrorKind, Format, Packing, Serde, member_of};
 use crate::store::{Command, Odd, Value};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
+use openraft::Config;
 use raftwire::raftpb::Message;
 use raftwire::transport::{GroupRouter, Transport, TransportConfig};
 use raftwire_testkit::links::Links;
@@ -15,7 +16,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::iter::repeat_n;
 use std::sync::Arc;
-use tokio::runtime::Handle;
+use tokio::runtime::{Builder, Handle};
 use tokio::time::{Instant, sleep};
 
 pub(crate) const PACKING: Packing<Command, Option<String>> =
@@ -51,9 +52,10 @@ async fn three(format: impl Format<Command> + Copy) -> (Links, Vec<Node>) {
 #[tokio::test(start_paused = true)]
 async fn each_write_gets_its_own_response_and_only_packing_saves_entries() {
     let (_links, nodes) = three(Serde).await;
-    for (packing, entries) in [(None, 100), (Some(PACKING), 2), (None, 100)] {
+    // At the leader, the first write goes alone.
+    for (packing, entries) in [(None, [100; 2]), (Some(PACKING), [2, 1]), (None, [100; 2])] {
         nodes[0].forwarder.set_packing(packing);
-        for node in &nodes[..2] {
+        for (node, entries) in nodes.iter().zip(entries) {
             assert_eq!(count_up(node, 100, 8).await, entries, "node {}", node.id);
         }
     }
@@ -90,10 +92,11 @@ async fn a_refused_or_cancelled_command_does_not_harm_the_others() {
 #[tokio::test(start_paused = true)]
 async fn commands_go_singly_if_the_format_cannot_carry_their_pack() {
     let (_links, nodes) = three(Serde).await;
-    let unreadable = Packing::new(|_| Command::Show(Odd::Wide { number: 1 }), |_, _| Vec::new());
-    nodes[0].forwarder.set_packing(Some(unreadable));
-    for node in &nodes[..2] {
-        assert_eq!(count_up(node, 10, 8).await, 10);
+    for pack in [|_| Command::Show(Odd::Wide { number: 1 }), |_| panic!("planted")] {
+        nodes[0].forwarder.set_packing(Some(Packing::new(pack, |_, _| Vec::new())));
+        for node in &nodes[..2] {
+            assert_eq!(count_up(node, 10, 8).await, 10);
+        }
     }
 }
 
@@ -101,11 +104,12 @@ async fn commands_go_singly_if_the_format_cannot_carry_their_pack() {
 async fn a_wrong_number_of_responses_fails_the_writes_of_the_pack() {
     let (_links, nodes) = three(Serde).await;
     nodes[0].forwarder.set_packing(Some(Packing::new(Command::Many, |it, _| vec![it])));
-    for node in &nodes[..2] {
-        for written in together(node, repeat_n(put("a", "1"), 3)).await.drain(1..) {
+    for (node, packed) in nodes.iter().zip([2, 3]) {
+        for written in together(node, repeat_n(put("a", "1"), 3)).await.drain(3 - packed..) {
             let error = written.unwrap_err();
             assert!(
-                error.may_have_run() && error.to_string().contains("1 responses for 2"),
+                error.may_have_run()
+                    && error.to_string().contains(&format!("1 responses for {packed}")),
                 "{error}"
             );
         }
@@ -154,9 +158,21 @@ async fn responses_and_commands_may_exceed_the_limit_of_a_call_together() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_without_batches_gets_each_write_singly() {
+async fn a_batch_of_release_0_1_6_is_declined_so_that_its_writes_come_singly() {
+    let (_links, nodes) = three(Serde).await;
+    nodes[1].put("a", "1").await;
+    let call = |name, request| nodes[1].host.transport().call(member_of(&1), name, request, MINUTE);
+    match call("raftwire.writes", Bytes::from_static(b"\x0a\x01a\x10\x40")).await {
+        Ok(answer) => assert!(answer.is_empty()),
+        Err(error) => assert_matches!(error.kind, raftwire::transport::CallErrorKind::NoHandler),
+    }
+    call("raftwire.write", Serde::encode(&put("a", "2")).unwrap()).await.unwrap();
+    assert_eq!(nodes[1].get("a").await.unwrap(), "2");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_runs_each_write_in_a_task_takes_them_too() {
     let (links, nodes) = three(Serde).await;
-    nodes[0].forwarder.set_packing(Some(PACKING));
     // This transport takes the leader's new connections, and passes single writes and reads on. Raft keeps its open streams.
     let mut config = TransportConfig::new(member_of(&1), ClusterId(7));
     config.has_groups = true;
@@ -254,12 +270,74 @@ async fn the_leader_encodes_a_command_once_for_all_followers() {
 #[tokio::test(start_paused = true)]
 async fn a_panic_while_packing_fails_only_its_batch() {
     let (_links, nodes) = three(Serde).await;
-    for node in &nodes[..2] {
+    for (node, entries) in nodes.iter().zip([2, 1]) {
         nodes[0].forwarder.set_packing(Some(Packing::new(Command::Many, |_, _| panic!("planted"))));
         let error = together(node, repeat_n(put("a", "1"), 3)).await.remove(2).unwrap_err();
         assert!(error.may_have_run() && error.to_string().contains("panicked"), "{error}");
         assert_eq!(error.kind(), ErrorKind::Failed);
         nodes[0].forwarder.set_packing(Some(PACKING));
-        assert_eq!(count_up(node, 10, 8).await, 2);
+        assert_eq!(count_up(node, 10, 8).await, entries);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn small_writes_do_not_wait_for_large_responses() {
+    // The second case exceeds the 64 MiB of answers that may wait for the connection.
+    for (packing, large) in [(None, 1), (Some(PACKING), 1), (None, 10)] {
+        let nodes = cluster(&Links::with_rate(1 << 20, MS), 3, Serde).await;
+        nodes[0].forwarder.set_packing(packing);
+        let pairs = (0..large).map(|it| (format!("large {it}"), "v".repeat(8 << 20)));
+        nodes[0].store.0.lock().unwrap().pairs.extend(pairs);
+        let hasty = nodes[1].forwarder.clone().with_timeout(3000 * MS);
+        let small = |count| join_all((0..count).map(|_| hasty.write(put("small", "1"))));
+        let large = join_all((0..large).map(|it| hasty.write(put(&format!("large {it}"), ""))));
+        let later = async {
+            sleep(500 * MS).await;
+            small(5).await
+        };
+        let (before, _, after, later) = tokio::join!(biased; small(20), large, small(20), later);
+        let all = before.iter().chain(&after).chain(&later);
+        assert_eq!(all.filter(|it| it.is_err()).count(), 0);
+    }
+}
+
+#[test]
+fn many_large_responses_all_arrive_and_are_not_all_encoded_at_once() {
+    /// Stands for a response that shares its memory with the state machine.
+    struct Large;
+
+    impl Format<Option<String>> for Large {
+        fn encode(_: &Option<String>) -> Result<Bytes, BoxError> {
+            Ok(vec![0; 3 << 20].into())
+        }
+
+        fn decode(bytes: Bytes) -> Result<Option<String>, BoxError> {
+            Ok((bytes.len() == 3 << 20).then_some(None).ok_or("a part is missing")?)
+        }
+    }
+
+    let runtime = Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
+    let (_lan, nodes) = runtime.block_on(on_lan(3, &Config::default(), |_| {}));
+    let forwarders = Vec::from_iter(nodes.iter().map(|it| it.network.forwarder(&it.raft, Large)));
+    let mut failed = 0;
+    let memory = allocation_counter::measure(|| {
+        let writes = (0..240).map(|it| forwarders[1 + it % 2].write(put("key", "1")));
+        failed = runtime.block_on(join_all(writes)).iter().filter(|it| it.is_err()).count();
+    });
+    println!("{failed} writes failed, at {} MiB", memory.bytes_max >> 20);
+    assert!(failed == 0 && memory.bytes_max < 200 << 20);
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_with_different_timeouts_share_an_entry() {
+    let (_links, nodes) = three(Serde).await;
+    nodes[0].forwarder.set_packing(Some(PACKING));
+    for node in &nodes[..2] {
+        let write = async |ms: u32| {
+            let forwarder = node.forwarder.clone().with_timeout(ms * MS);
+            forwarder.write(put("key", "1")).await.unwrap().log_id.index
+        };
+        let entries = BTreeSet::from_iter(join_all((1000..1256).map(write)).await).len();
+        assert!(entries <= 2, "{entries} entries at node {}", node.id);
     }
 }

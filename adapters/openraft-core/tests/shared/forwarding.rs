@@ -2,11 +2,14 @@
 
 use super::cluster::{Node, address, bind, group, host, put, settings, until};
 use super::simulated::{MS, cluster};
-use crate::adapter::{ErrorKind, GroupId, Serde};
+use crate::adapter::{BoxError, Error, ErrorKind, Format, GroupId, Serde};
 use crate::store::Command;
 use crate::{Network, log};
+use bytes::Bytes;
+use futures_util::future::join_all;
 use raftwire_testkit::links::Links;
 use std::time::Duration;
+use tokio::time::{sleep, timeout};
 
 #[tokio::test]
 async fn any_node_writes_and_reads() {
@@ -120,4 +123,151 @@ async fn a_write_on_a_leader_without_a_quorum_times_out_and_may_have_run() {
     let is_explained = error.to_string().starts_with("node 1: no answer within 10ms");
     assert!(is_explained && error.may_have_run(), "{error}");
     assert_eq!(error.kind(), ErrorKind::Timeout);
+}
+
+/// Begins a write of each size, with this pause between them. Returns their indexes.
+async fn in_a_row(node: &Node, sizes: &[usize], pause: Duration) -> Vec<Result<u64, Error>> {
+    join_all((0..).zip(sizes).map(async |(number, size)| {
+        if !pause.is_zero() {
+            sleep(pause * number).await;
+        }
+        let written = node.forwarder.write(put(&number.to_string(), &"v".repeat(*size))).await;
+        written.map(|it| it.log_id.index)
+    }))
+    .await
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_keep_their_order_whatever_their_sizes() {
+    let nodes = cluster(&Links::with_rate(1 << 20, MS), 3, Serde).await;
+    let sizes = [[2 << 20, 8, 100_000, 20_000].as_slice(), &[9000; 10], &[20_000, 8]].concat();
+    for node in &nodes[..2] {
+        let written = in_a_row(node, &sizes, Duration::ZERO).await;
+        let indexes = Vec::from_iter(written.into_iter().map(Result::unwrap));
+        assert!(indexes.is_sorted(), "{indexes:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_keep_their_order_while_the_leader_refuses_them() {
+    for outage in (60..120).step_by(7) {
+        let nodes = cluster(&Links::new(1000, 5 * MS), 3, Serde).await;
+        let refusal = async |_| Ok(Bytes::from_static(b"\x0a\x07not yet"));
+        nodes[0].host.transport().answer_calls("raftwire.write", refusal);
+        let comeback = async {
+            sleep(outage * MS).await;
+            nodes[0].network.forwarder(&nodes[0].raft, Serde)
+        };
+        let (written, _) = tokio::join!(in_a_row(&nodes[1], &[8; 100], 3 * MS), comeback);
+        let indexes = Vec::from_iter(written.into_iter().map(Result::unwrap));
+        assert!(indexes.is_sorted(), "{indexes:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_keep_their_order_while_the_leader_changes() {
+    for at in [0, 1, 2] {
+        let links = Links::new(1000, 5 * MS);
+        let nodes = cluster(&links, 3, Serde).await;
+        let change = async {
+            sleep(50 * MS).await;
+            [2, 3].into_iter().for_each(|follower| links.hold(1, follower));
+            sleep(1200 * MS).await;
+            [2, 3].into_iter().for_each(|follower| links.release(1, follower));
+        };
+        let (written, ()) = tokio::join!(in_a_row(&nodes[at], &[8; 700], 3 * MS), change);
+        assert!(written.last().unwrap().is_ok() && nodes[1].term().await > 1);
+        let indexes = Vec::from_iter(written.into_iter().flatten());
+        assert!(indexes.is_sorted(), "at {at}: {indexes:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_overtakes_a_silent_connection_is_not_undone() {
+    let links = Links::new(1000, MS);
+    let nodes = cluster(&links, 3, Serde).await;
+    nodes[1].raft.runtime_config().elect(false);
+    nodes[1].put("key", "0").await;
+    // The follower hears nothing, and opens a second connection. The first write is still in the socket of the first one.
+    links.hold(2, 1);
+    links.hold(1, 2);
+    let large = "1".repeat(900_000);
+    let newer = async {
+        sleep(3000 * MS).await;
+        nodes[1].forwarder.write(put("key", "2")).await
+    };
+    let mend = async {
+        sleep(3100 * MS).await;
+        links.release(2, 1);
+        links.release(1, 2);
+    };
+    let (_, newer, ()) = tokio::join!(nodes[1].forwarder.write(put("key", &large)), newer, mend);
+    newer.unwrap();
+    assert!(nodes[0].get("key").await.unwrap() == "2");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_is_not_sent_after_its_caller_has_gone() {
+    let links = Links::new(1000, MS);
+    let nodes = cluster(&links, 3, Serde).await;
+    // All writes wait for the connection.
+    links.hold(2, 1);
+    let forwarder = &nodes[1].forwarder;
+    let hasty = forwarder.clone().with_timeout(20 * MS);
+    let mend = async {
+        sleep(50 * MS).await;
+        links.release(2, 1);
+    };
+    let (_, _, dropped, late, _, ()) = tokio::join!(biased;
+        nodes[1].put("a", "1"),
+        nodes[1].put("b", "1"),
+        timeout(20 * MS, forwarder.write(put("dropped", "1"))),
+        hasty.write(put("late", "1")),
+        nodes[1].put("c", "1"),
+        mend
+    );
+    assert!(dropped.is_err() && !late.unwrap_err().may_have_run());
+    assert_eq!(Vec::from_iter(nodes[0].pairs().into_keys()), ["a", "b", "c"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_response_that_would_arrive_changed_fails_only_its_own_write() {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    #[serde(untagged)]
+    enum Verdict {
+        Stored(String),
+        Denied(String),
+    }
+
+    /// Has no decoder for "unreadable", and no encoder for "unwritable".
+    struct Picky;
+
+    impl Format<Option<String>> for Picky {
+        fn encode(response: &Option<String>) -> Result<Bytes, BoxError> {
+            assert!(response.as_deref() != Some("unwritable"), "planted");
+            Ok(response.clone().unwrap_or_default().into())
+        }
+
+        fn decode(bytes: Bytes) -> Result<Option<String>, BoxError> {
+            Ok((bytes != "unreadable").then_some(None).ok_or("planted")?)
+        }
+    }
+
+    let nodes = cluster(&Links::new(1000, MS), 2, Serde).await;
+    let keys = ["a", "unreadable", "b", "unwritable", "c"];
+    join_all(keys.map(|key| nodes[0].put(key, key))).await;
+    let forwarders = Vec::from_iter(nodes.iter().map(|it| it.network.forwarder(&it.raft, Picky)));
+    let written = join_all(keys.map(|key| forwarders[1].write(put(key, "")))).await;
+    let errors = written.iter().map(|it| it.as_ref().err().map(Error::may_have_run));
+    assert!(errors.eq([None, Some(true), None, Some(true), None]));
+
+    const JUDGE: crate::adapter::Method<Verdict, Verdict> =
+        crate::adapter::Method::new("judge", Serde);
+    nodes[0].host.answer(JUDGE, async |_| Ok(Verdict::Denied("secret".into())));
+    for (request, may_have_run) in
+        [(Verdict::Stored("secret".into()), true), (Verdict::Denied("secret".into()), false)]
+    {
+        let error = nodes[1].host.call(&1_u64, JUDGE, &request, 1000 * MS).await.err().unwrap();
+        assert!(error.may_have_run() == may_have_run && !error.to_string().contains("secret"));
+    }
 }

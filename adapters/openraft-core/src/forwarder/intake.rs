@@ -1,0 +1,217 @@
+//! Passes the writes of all nodes to the raft of this one, in the order of their arrival. Each gets its own answer.
+//!
+//! openraft 0.9 syncs its log once for each entry, and takes no other write meanwhile. With packing, a command that arrives during
+//! a sync waits here and not in raft's queue, and shares an entry with the others that wait. They leave as soon as raft has
+//! *stored* the last pack, without waiting for its commit. So no command reaches the disk later than it would without packing.
+
+use super::line::{Checked, Command, Target};
+use super::{Local, NotWritten, Shared, Written, catch_panic, detach, lock};
+use crate::format::BoxError;
+use crate::wire::forwarded::Answer;
+use crate::wire::one_line;
+use crate::wire::release::Release;
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use prost::Message;
+use raftwire::transport::Call;
+use std::future::poll_fn;
+use std::sync::{Arc, Weak};
+use std::task::Poll;
+use tokio::sync::mpsc;
+use tokio::task::unconstrained;
+use tokio::time::Instant;
+
+/// How many requests the intake takes from its queue at once.
+const BATCH_WRITES_MAX: usize = 1024;
+
+/// A response up to this size is encoded and sent even while the connection is congested.
+const SMALL_BYTES_MAX: usize = 16 << 10;
+
+pub(super) struct Request<R: Release> {
+    pub(super) owner: Owner<R>,
+    pub(super) copy: Option<Checked<R>>,
+}
+
+pub(super) enum Owner<R: Release> {
+    /// The number of a write in the line of this node, and its attempt.
+    Own(u64, Arc<Target<R>>),
+    Remote(Remote),
+}
+
+/// The write of another node. Dropping it fails the call.
+pub(super) struct Remote(pub(super) Option<Call>);
+
+impl Drop for Remote {
+    fn drop(&mut self) {
+        self.0.take().inspect(|call| call.answer(Err("its forwarder has stopped".to_owned())));
+    }
+}
+
+/// Runs the intake of a forwarder. Ends when the forwarder is dropped.
+pub(super) async fn run<R: Release, T: Send + 'static>(
+    forwarder: Weak<Shared<R, T>>,
+    local: Arc<dyn Local<R, T>>,
+    mut queue: mpsc::UnboundedReceiver<Request<R>>,
+) {
+    let (forwarder, local) = (&forwarder, &*local);
+    let (mut running, mut storing) = (FuturesUnordered::new(), FuturesUnordered::new());
+    let (mut waiting, mut count_max) = (Vec::new(), 0);
+    loop {
+        tokio::select! {
+            // Send the commands to raft first. Only then ask raft whether it has stored everything.
+            biased;
+            Some(()) = running.next() => continue,
+            Some(()) = storing.next() => {}
+            first = queue.recv() => {
+                let Some(first) = first else { return };
+                waiting.push(first);
+                let_others_run().await;
+            }
+        }
+        if !queue.is_empty() {
+            queue.recv_many(&mut waiting, BATCH_WRITES_MAX - 1).await;
+        }
+        let Some(shared) = forwarder.upgrade() else { return };
+        let packing = *lock(&shared.packing);
+        // Only the leader gathers commands. A follower must refuse them at once, even if its disk hangs.
+        let gathers = R::SYNCS_EACH_ENTRY && packing.is_some() && shared.leads();
+        if gathers && !storing.is_empty() {
+            // A disk may hang for long, while callers come and go.
+            if waiting.len() > count_max {
+                waiting.retain(|it| shared.is_wanted(&it.owner));
+                count_max = 2 * waiting.len();
+            }
+            continue;
+        }
+        let (count, now) = (waiting.len(), Instant::now());
+        let mut commands = Vec::with_capacity(count);
+        commands.extend(waiting.drain(..).filter_map(|it| shared.claim(it, now)));
+        waiting.shrink_to(4 * count);
+        count_max = 0;
+        if commands.is_empty() {
+            continue;
+        }
+        let (entries, mut owners) = shared.pack(packing, commands);
+        // If tokio made a batch yield, a later one could reach raft first.
+        running.push(unconstrained(async move {
+            let mut answer = |written| {
+                let Some(shared) = forwarder.upgrade() else { return };
+                owners.share(written, |owner, written| shared.reply(owner, written));
+            };
+            local.write_all(entries, &mut answer).await;
+        }));
+        if gathers {
+            storing.push(local.stored());
+        }
+    }
+}
+
+/// Yields once, so that other ready tasks can add their writes to the batch.
+/// A multi-threaded runtime would otherwise start the batch right after its first write.
+///
+/// tokio's `yield_now` would also poll the sockets.
+async fn let_others_run() {
+    let mut has_yielded = false;
+    poll_fn(|cx| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
+
+impl<R: Release, T: Send + 'static> Shared<R, T> {
+    fn is_wanted(&self, owner: &Owner<R>) -> bool {
+        match owner {
+            Owner::Own(number, _) => lock(&self.line).command(*number).is_some(),
+            Owner::Remote(Remote(call)) => call.as_ref().is_some_and(Call::is_open),
+        }
+    }
+
+    /// Returns the command of a request whose caller still waits.
+    fn claim(
+        self: &Arc<Self>,
+        request: Request<R>,
+        now: Instant,
+    ) -> Option<(Owner<R>, Checked<R>)> {
+        let is_wanted = match &request.owner {
+            Owner::Own(number, target) => lock(&self.line).claim(*number, target, now),
+            remote @ Owner::Remote(_) => self.is_wanted(remote),
+        };
+        match is_wanted.then_some(request)? {
+            Request { owner, copy: Some(copy) } => Some((owner, copy)),
+            Request { owner, copy: None } => self.copy(owner),
+        }
+    }
+
+    /// Makes a copy of a command for raft, or refuses the command.
+    pub(super) fn copy(self: &Arc<Self>, owner: Owner<R>) -> Option<(Owner<R>, Checked<R>)> {
+        let coder = &self.link.codec.commands;
+        let copy = catch_panic(|| {
+            let bytes = match &owner {
+                Owner::Own(number, _) => match lock(&self.line).command(*number) {
+                    Some(Command::Plain(command)) => self.encode(command)?,
+                    Some(Command::Encoded(bytes)) => bytes.clone(),
+                    None => return Err("its caller has gone".into()),
+                },
+                Owner::Remote(Remote(call)) => {
+                    call.as_ref().ok_or("it has an answer")?.request.clone()
+                }
+            };
+            let length = bytes.len();
+            Ok((coder.at_leader(detach(bytes, coder))?, length))
+        });
+        match copy {
+            Ok(copy) => Some((owner, copy)),
+            Err(error) => {
+                let reason = one_line(&format!("cannot decode the command: {error}"));
+                self.reply(owner, Err(NotWritten::Invalid(reason)));
+                None
+            }
+        }
+    }
+
+    fn reply(self: &Arc<Self>, owner: Owner<R>, written: Written<R::LogId, T>) {
+        let mut remote = match owner {
+            Owner::Own(number, _) => return self.written(number, written),
+            Owner::Remote(remote) => remote,
+        };
+        let Some(call) = remote.0.take() else { return };
+        let length =
+            |response: &T| catch_panic(|| (self.responses.encode)(response)).map(|it| it.len());
+        let is_large = |response: &T| length(response).is_ok_and(|it| it > SMALL_BYTES_MAX);
+        if !call.is_congested() || !written.as_ref().is_ok_and(|it| is_large(&it.1)) {
+            return self.answer_call(&call, written);
+        }
+        // The response may share its memory with the state machine. Its encoding would not.
+        let shared = self.clone();
+        self.link.host.runtime.spawn(async move {
+            call.decongested().await;
+            if call.is_open() {
+                shared.answer_call(&call, written);
+            }
+        });
+    }
+
+    fn answer_call(&self, call: &Call, written: Written<R::LogId, T>) {
+        let answer = match written {
+            Ok((log_id, response)) => {
+                catch_panic(|| self.link.codec.written(&log_id, self.encode_response(&response)?))
+            }
+            Err(NotWritten::Refused(reason)) => Ok(Answer::refused(reason, false)),
+            Err(NotWritten::Invalid(reason)) => Ok(Answer::refused(reason, true)),
+            Err(NotWritten::Unknown(reason)) => Err(reason.into()),
+        };
+        let answer = answer.map(|it| self.allocate(it.encoded_len(), |out| it.encode_raw(out)));
+        call.answer(answer.map_err(|error| error.to_string()));
+    }
+
+    /// Encodes a response with the check of a command, so that it cannot arrive changed.
+    fn encode_response(&self, response: &T) -> Result<Bytes, BoxError> {
+        let checked = self.responses.for_leader(response);
+        Ok(checked.map_err(|it| it.text.replacen("the command", "the response", 1))?)
+    }
+}

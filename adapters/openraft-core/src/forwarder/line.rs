@@ -1,0 +1,460 @@
+//! Keeps the writes of a node in their order, until each has reached a leader or has failed.
+//!
+//! While the line has a [`Target`], each new write goes there at once. A refusal or another leader ends that. New writes then wait,
+//! and the unsent ones come back. Once the others have had time to be refused too, [`run`] sends all of them again, in order.
+//!
+//! A write that a later one may have overtaken is not sent again. It fails, and its caller learns that it is in no log.
+
+use super::intake::{Owner, Request};
+use super::{Failure, Local, NotWritten, PAUSE_MAX, PAUSE_MIN, Shared, Written, lock};
+use crate::error::{Error, ErrorKind};
+use crate::wire::forwarded::WRITE;
+use crate::wire::release::Release;
+use bytes::Bytes;
+use raftwire::transport::CallErrorKind;
+use raftwire::{GroupId, MemberId};
+use std::collections::BTreeMap;
+use std::mem::replace;
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
+
+/// A write holds back later ones for twice the time of the last answer, within these limits. An old leader may never answer.
+const GRACE_MIN: Duration = Duration::from_millis(20);
+const GRACE_MAX: Duration = Duration::from_secs(1);
+
+pub(super) struct Line<R: Release, T> {
+    /// The writes that have not returned, by their numbers.
+    writes: BTreeMap<u64, Write<R, T>>,
+    last_number: u64,
+    target: Option<Arc<Target<R>>>,
+    /// The number of the last write that has ended, and may be in a log.
+    taken: u64,
+    /// How many writes wait for a target.
+    waiting: usize,
+    /// The leader, the error and the time of the last failed attempt, until one succeeds.
+    refusal: Option<(R::Id, Error, Instant)>,
+    pause: Duration,
+    latency: Duration,
+}
+
+/// A leader that takes writes. Each attempt after a failure has a new one.
+pub(super) struct Target<R: Release> {
+    pub(super) leader: R::Id,
+    /// `None` for the raft of this node.
+    route: Option<(MemberId, GroupId)>,
+}
+
+struct Write<R: Release, T> {
+    command: Command<R::Command>,
+    state: State<R, T>,
+    /// The target and the time of the last attempt.
+    attempt: Option<(Arc<Target<R>>, Instant)>,
+    deadline: Instant,
+    waker: Option<Waker>,
+}
+
+/// A command that has passed the check of its format.
+pub(super) enum Command<C> {
+    Plain(C),
+    Encoded(Bytes),
+}
+
+enum State<R: Release, T> {
+    Waiting,
+    /// In the intake of this node.
+    Queued,
+    InRaft,
+    /// The id of the call.
+    Called(u64),
+    Ended(Outcome<R, T>),
+}
+
+pub(super) enum Outcome<R: Release, T> {
+    Written(R::LogId, T),
+    /// The caller decodes the response, so that a long one delays no other.
+    Answered(Arc<Target<R>>, R::LogId, Bytes),
+    Failed(Error),
+    /// The time has run out, and the command is in no log. The error is that of the last attempt.
+    NotTaken(Option<Error>),
+    /// The time has run out, and this leader may still commit the command.
+    Unanswered(Arc<Target<R>>),
+}
+
+/// A copy of a command for the raft of this node, and its encoded length.
+pub(super) type Checked<R> = (<R as Release>::Command, usize);
+
+impl<R: Release, T> Line<R, T> {
+    pub(super) const fn new() -> Self {
+        Self {
+            writes: BTreeMap::new(),
+            last_number: 0,
+            target: None,
+            taken: 0,
+            waiting: 0,
+            refusal: None,
+            pause: PAUSE_MIN,
+            latency: Duration::ZERO,
+        }
+    }
+
+    pub(super) fn poll(&mut self, number: u64, cx: &Context<'_>) -> Poll<()> {
+        let is_open = |it: &&mut Write<R, T>| !matches!(it.state, State::Ended(_));
+        let Some(write) = self.writes.get_mut(&number).filter(is_open) else {
+            return Poll::Ready(());
+        };
+        write.waker = Some(cx.waker().clone());
+        Poll::Pending
+    }
+
+    /// Returns whether the intake may pass a write to raft. From then on, the write may be in the log.
+    pub(super) fn claim(&mut self, number: u64, target: &Arc<Target<R>>, now: Instant) -> bool {
+        let write = self.writes.get_mut(&number).filter(|write| {
+            let is_current = write.attempt.as_ref().is_some_and(|it| Arc::ptr_eq(&it.0, target));
+            is_current && matches!(write.state, State::Queued) && now < write.deadline
+        });
+        write.map(|write| write.state = State::InRaft).is_some()
+    }
+
+    pub(super) fn command(&self, number: u64) -> Option<&Command<R::Command>> {
+        self.writes.get(&number).map(|write| &write.command)
+    }
+
+    fn set(&mut self, number: u64, state: State<R, T>) {
+        let Some(write) = self.writes.get_mut(&number) else { return };
+        self.waiting += usize::from(matches!(state, State::Waiting));
+        if matches!(state, State::Ended(_)) {
+            write.waker.take().into_iter().for_each(Waker::wake);
+        }
+        self.waiting -= usize::from(matches!(replace(&mut write.state, state), State::Waiting));
+    }
+
+    fn numbers(&self, is_wanted: impl Fn(&State<R, T>) -> bool) -> Vec<u64> {
+        Vec::from_iter(self.writes.iter().filter(|it| is_wanted(&it.1.state)).map(|it| *it.0))
+    }
+
+    fn fail_waiting(&mut self, error: &Error) {
+        for number in self.numbers(State::is_waiting) {
+            self.set(number, State::Ended(Outcome::Failed(error.clone())));
+        }
+    }
+
+    /// Returns the earliest time at which the waiting writes may go to `leader`.
+    fn due(&self, leader: &R::Id) -> Option<Instant> {
+        let mut due =
+            self.refusal.as_ref().filter(|it| it.0 == *leader).map(|it| it.2 + self.pause);
+        let mut grace = (2 * self.latency).clamp(GRACE_MIN, GRACE_MAX);
+        for write in self.writes.values() {
+            if write.state.is_waiting() {
+                // This write fails unless the later ones are refused too. Their node has just answered, so it is worth waiting for.
+                grace = GRACE_MAX;
+            } else if write.state.is_under_way() {
+                due = due.max(write.attempt.as_ref().map(|it| it.1 + grace));
+            }
+        }
+        due
+    }
+}
+
+impl<R: Release, T> State<R, T> {
+    const fn is_waiting(&self) -> bool {
+        matches!(self, Self::Waiting)
+    }
+
+    const fn is_under_way(&self) -> bool {
+        matches!(self, Self::Queued | Self::InRaft | Self::Called(_))
+    }
+}
+
+impl<R: Release, T: Send + 'static> Shared<R, T> {
+    /// Adds a write, and returns its number. If the copy comes back, the caller passes it to raft itself, which saves a wake-up.
+    pub(super) fn join(
+        &self,
+        command: Command<R::Command>,
+        copy: Option<Checked<R>>,
+        (now, deadline): (Instant, Instant),
+    ) -> (u64, Option<R::Command>) {
+        let line = &mut *lock(&self.line);
+        let (leader, is_alone) = (self.local.current_leader(), line.writes.is_empty());
+        line.target.take_if(|target| Some(&target.leader) != leader.as_ref());
+        if is_alone {
+            (line.refusal, line.pause) = (None, PAUSE_MIN);
+            let (last, route) = (line.target.take(), leader.as_ref().map(|it| self.route(it)));
+            if let (Some(leader), Some(Ok(route))) = (leader, route)
+                && route.is_none_or(|(host, _)| !self.may_be_old(host))
+            {
+                let last = last.filter(|it| it.route == route);
+                line.target = Some(last.unwrap_or_else(|| Arc::new(Target { leader, route })));
+            }
+        }
+        (line.last_number, line.waiting) = (line.last_number + 1, line.waiting + 1);
+        let write = Write { command, state: State::Waiting, attempt: None, deadline, waker: None };
+        let number = line.last_number;
+        let write = line.writes.entry(number).or_insert(write);
+        // A leader that has refused writes may begin to take them at any time. A new write could then overtake the refused ones.
+        let is_open = line.waiting == 1 && line.refusal.is_none();
+        match (line.target.clone().filter(|_| is_open), copy) {
+            (Some(target), Some((copy, _))) if is_alone && target.route.is_none() => {
+                write.attempt = Some((target, now));
+                line.set(number, State::InRaft);
+                return (number, Some(copy));
+            }
+            (Some(target), copy) => self.send(line, number, target, copy, now),
+            (None, _) if line.waiting == 1 => self.wake(),
+            (None, _) => {}
+        }
+        (number, None)
+    }
+
+    fn send(
+        &self,
+        line: &mut Line<R, T>,
+        number: u64,
+        target: Arc<Target<R>>,
+        copy: Option<Checked<R>>,
+        now: Instant,
+    ) {
+        let Some(write) = line.writes.get_mut(&number) else { return };
+        write.attempt = Some((target.clone(), now));
+        let (host, bytes_max) = (&self.link.host, self.link.host.call_bytes_max);
+        let state = match (target.route, &write.command) {
+            (None, Command::Encoded(bytes)) if bytes.len() > bytes_max => {
+                let (bytes, bytes_max) = (bytes.len() as u64, bytes_max as u64);
+                let kind = CallErrorKind::RequestTooLarge { bytes, bytes_max };
+                Err(Failure::Final(Error::of_call(&target.leader, &kind, false)))
+            }
+            (None, _) => {
+                match self.intake.send(Request { owner: Owner::Own(number, target), copy }) {
+                    Ok(()) => Ok(State::Queued),
+                    Err(_) => {
+                        Err(Failure::Final(Error::local(ErrorKind::Stopped, super::NO_RUNTIME)))
+                    }
+                }
+            }
+            (Some(route), command) => {
+                let bytes = match command {
+                    Command::Plain(command) => self.encode(command).map_err(Failure::Final),
+                    Command::Encoded(bytes) => Ok(bytes.clone()),
+                };
+                bytes.and_then(|bytes| {
+                    let id = host.transport.begin_ordered_call(
+                        route,
+                        WRITE,
+                        bytes,
+                        (&self.sink, number),
+                    );
+                    id.map(State::Called).map_err(|it| self.call_failure(&target, (it, false)))
+                })
+            }
+        };
+        match state {
+            Ok(state) => line.set(number, state),
+            Err(failure) => self.end(line, number, |_| Err(failure)),
+        }
+    }
+
+    fn call_failure(
+        &self,
+        target: &Target<R>,
+        (kind, may_have_run): (CallErrorKind, bool),
+    ) -> Failure {
+        let (host, inbox) = target.route.unwrap_or((self.link.host.id, self.link.group));
+        let error = self.link.host.transport.call_error(host, WRITE, kind, may_have_run);
+        if host == self.link.host.id && matches!(error.kind, CallErrorKind::UnknownPeer) {
+            let reason = self.link.host.groups.forwarded(inbox).err();
+            let reason = reason.as_deref().unwrap_or("its group has a newer network: use that one");
+            return Failure::Passing(Error::unavailable(&target.leader, reason));
+        }
+        self.failure(&target.leader, &error, true)
+    }
+
+    /// Takes the result of a call.
+    pub(super) fn called(&self, number: u64, result: Result<Bytes, (CallErrorKind, bool)>) {
+        let line = &mut *lock(&self.line);
+        let attempt = line.writes.get(&number).and_then(|it| it.attempt.as_ref());
+        if let Some((_, began)) = attempt.filter(|_| result.is_ok()) {
+            // One slow command or large response says little about the time that a refusal takes.
+            line.latency = began.elapsed().min(2 * line.latency + GRACE_MIN);
+        }
+        self.end(line, number, |target| {
+            let answer = result.map_err(|it| self.call_failure(target, it))?;
+            let answer = Self::read_answer(&target.leader, answer, true)?;
+            let (log_id, response) = self.link.codec.read_written(answer).map_err(|error| {
+                Failure::Final(Error::failed(&target.leader, format!("invalid answer: {error}")))
+            })?;
+            Ok(Outcome::Answered(target.clone(), log_id, response))
+        });
+    }
+
+    /// Takes the result of this node's raft.
+    pub(super) fn written(&self, number: u64, written: Written<R::LogId, T>) {
+        self.end(&mut lock(&self.line), number, |target| match written {
+            Ok((log_id, response)) => Ok(Outcome::Written(log_id, response)),
+            Err(NotWritten::Refused(why)) => {
+                Err(Failure::Passing(Error::unavailable(&target.leader, why)))
+            }
+            Err(NotWritten::Invalid(why)) => {
+                Err(Failure::Final(Error::invalid(&target.leader, why)))
+            }
+            Err(NotWritten::Unknown(why)) => {
+                Err(Failure::Final(Error::failed(&target.leader, why)))
+            }
+        });
+    }
+
+    /// Ends the attempt of a write.
+    fn end(
+        &self,
+        line: &mut Line<R, T>,
+        number: u64,
+        result: impl FnOnce(&Arc<Target<R>>) -> Result<Outcome<R, T>, Failure>,
+    ) {
+        let Some((target, _)) = line.writes.get(&number).and_then(|it| it.attempt.as_ref()) else {
+            return;
+        };
+        let outcome = match result(target) {
+            Ok(outcome) => {
+                (line.taken, line.pause) = (line.taken.max(number), PAUSE_MIN);
+                line.refusal.take_if(|_| line.target.is_some());
+                State::Ended(outcome)
+            }
+            Err(Failure::Final(error)) => {
+                line.taken = line.taken.max(if error.may_have_run() { number } else { 0 });
+                State::Ended(Outcome::Failed(error))
+            }
+            Err(Failure::Passing(error)) if number < line.taken => {
+                State::Ended(overtaken(Some(error)))
+            }
+            Err(Failure::Passing(error)) => {
+                line.refusal = Some((target.leader.clone(), error, Instant::now()));
+                line.target = None;
+                State::Waiting
+            }
+        };
+        line.set(number, outcome);
+        if line.waiting > 0 {
+            self.wake();
+        }
+    }
+
+    /// Removes a write, whether or not it has ended. Afterwards it is not sent.
+    pub(super) fn leave(&self, number: u64) -> Outcome<R, T> {
+        let line = &mut *lock(&self.line);
+        let Some(write) = line.writes.remove(&number) else { return Outcome::NotTaken(None) };
+        let is_withdrawn = self.withdraw(number, &write, true);
+        line.waiting -= usize::from(write.state.is_waiting());
+        match (write.state, write.attempt) {
+            (State::Ended(outcome), _) => outcome,
+            (State::InRaft | State::Called(_), Some((target, _))) if !is_withdrawn => {
+                line.taken = line.taken.max(number);
+                Outcome::Unanswered(target)
+            }
+            _ => Outcome::NotTaken(line.refusal.as_ref().map(|it| it.1.clone())),
+        }
+    }
+
+    /// Returns whether an attempt was under way, and is now certain to reach no log.
+    fn withdraw(&self, number: u64, write: &Write<R, T>, cancels: bool) -> bool {
+        match (&write.state, write.attempt.as_ref().and_then(|it| it.0.route)) {
+            (State::Called(id), Some(route)) => {
+                self.link.host.transport.withdraw_call(route, *id, (&self.sink, number), cancels)
+            }
+            (state, _) => matches!(state, State::Queued),
+        }
+    }
+
+    fn wake(&self) {
+        let _ = self.wakes.try_send(());
+    }
+
+    fn route(&self, leader: &R::Id) -> Result<Option<(MemberId, GroupId)>, Failure> {
+        if self.answers_for(leader) {
+            return Ok(None);
+        }
+        self.reach(leader).map(|route| Some((route.host, route.inbox)))
+    }
+
+    /// Takes back the unsent writes of a line without a target. Returns when the waiting ones may go, if there are any.
+    fn gather(&self, leader: Option<&R::Id>, has_stopped: bool) -> Option<Instant> {
+        let line = &mut *lock(&self.line);
+        line.target.take_if(|target| Some(&target.leader) != leader);
+        let unsent = line.target.is_none().then(|| line.numbers(State::is_under_way));
+        // The last one comes first, so that none leaves after an earlier one was withdrawn.
+        for number in unsent.into_iter().flatten().rev() {
+            if line.writes.get(&number).is_some_and(|it| self.withdraw(number, it, false)) {
+                line.set(number, State::Waiting);
+            }
+        }
+        if has_stopped {
+            line.fail_waiting(&Error::stopped());
+        }
+        leader.filter(|_| line.waiting > 0).map(|it| line.due(it).unwrap_or_else(Instant::now))
+    }
+
+    /// Gives the line a target, and sends the waiting writes there.
+    fn resume(&self, leader: R::Id) {
+        let (line, now) = (&mut *lock(&self.line), Instant::now());
+        if line.waiting == 0 || self.local.current_leader().as_ref() != Some(&leader) {
+            return;
+        }
+        line.refusal.take_if(|it| it.0 != leader);
+        let pause = if line.refusal.is_some() { line.pause } else { Duration::ZERO };
+        line.pause = (2 * pause).clamp(PAUSE_MIN, PAUSE_MAX);
+        let target = match self.route(&leader) {
+            Ok(route) => Arc::new(Target { leader, route }),
+            Err(Failure::Final(error)) => return line.fail_waiting(&error),
+            Err(Failure::Passing(error)) => return line.refusal = Some((leader, error, now)),
+        };
+        line.target = Some(target.clone());
+        let sent = line.numbers(State::is_under_way).pop().unwrap_or(0).max(line.taken);
+        for number in line.numbers(State::is_waiting) {
+            let Some(write) = line.writes.get(&number).filter(|_| line.target.is_some()) else {
+                break;
+            };
+            let error = || line.refusal.as_ref().map(|it| it.1.clone());
+            // A further attempt would time out at once. The caller would then not know whether the command is applied.
+            let margin = if write.attempt.is_some() { pause } else { Duration::ZERO };
+            if write.deadline <= now + margin {
+                line.set(number, State::Ended(Outcome::NotTaken(error())));
+            } else if number < sent {
+                line.set(number, State::Ended(overtaken(error())));
+            } else {
+                self.send(line, number, target.clone(), None, now);
+            }
+        }
+    }
+}
+
+fn overtaken<R: Release, T>(error: Option<Error>) -> Outcome<R, T> {
+    let reason = "the command is not sent again, because a later write may have overtaken it";
+    let cause = error.map(|it| format!(". Its attempt has failed at {it}")).unwrap_or_default();
+    Outcome::Failed(Error::local(ErrorKind::Unavailable, reason).followed_by(&cause))
+}
+
+/// Finds a target whenever the line has lost one. Ends when the forwarder is dropped.
+pub(super) async fn run<R: Release, T: Send + 'static>(
+    shared: Weak<Shared<R, T>>,
+    local: Arc<dyn Local<R, T>>,
+    mut wakes: mpsc::Receiver<()>,
+) {
+    let (mut leader, mut due, mut has_stopped) = (None, None, false);
+    loop {
+        tokio::select! {
+            biased;
+            wake = wakes.recv() => if wake.is_none() { return },
+            next = async { local.leader(leader.as_ref()).await }, if !has_stopped => has_stopped = next.is_none(),
+            () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
+        }
+        let Some(shared) = shared.upgrade() else { return };
+        leader = local.current_leader();
+        due = shared.gather(leader.as_ref(), has_stopped);
+        if let Some(leader) = leader.clone().filter(|_| due.is_some_and(|it| it <= Instant::now()))
+        {
+            shared.detect_old(&leader).await;
+            shared.resume(leader);
+            shared.wake();
+        }
+    }
+}
