@@ -255,7 +255,6 @@ impl Member {
         config.redial.wait_min = Duration::from_millis(1);
         config.redial.wait_max = Duration::from_millis(4);
         // Keeps the order of proposals.
-        config.large_bytes = usize::MAX;
         let raft = Arc::new(Recorder::default());
         let driver = Driver::start().unwrap();
         let killer = Killer::new(seed);

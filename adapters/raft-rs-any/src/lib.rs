@@ -71,7 +71,6 @@ mod message;
 mod network;
 mod old_network;
 mod order;
-mod proposals;
 mod replicas;
 
 pub use calls::{Reply, answer_calls};
@@ -104,8 +103,6 @@ pub fn config(id: MemberId, cluster: ClusterId) -> TransportConfig {
     config.cleartext = Cleartext::Refuse;
     config.is_duplex = true;
     config.names = MemberNames::new(|member| member.0.to_string());
-    // A busy follower puts many writes into one proposal. As HTTP requests, only one of them would pass in each round trip.
-    config.large_bytes = 1 << 20;
     // raft-rs builds a refused snapshot again at each heartbeat. Many groups would take quadratic time to catch up.
     config.snapshot_limits.waiting_bytes_max = 64 << 20;
     config

@@ -1,7 +1,6 @@
 //! The message type of the transport, which is the same for all builds of raft-rs.
 
 use bytes::Bytes;
-use raftwire::MemberId;
 use raftwire::buf::{Charge, VecPool};
 use raftwire::raftpb::{
     EntryExtras, EntryRef, EntryType, Extras, Head, MessageType, Parts, RaftMessage, Snapshot,
@@ -54,16 +53,6 @@ impl WireMessage {
     #[doc(hidden)]
     pub fn split(&mut self) -> (Fields, impl ExactSizeIterator<Item = WireEntry>) {
         (take(&mut self.fields), self.entries.drain(..))
-    }
-
-    pub(crate) fn with_receiver(mut self, to: MemberId) -> Self {
-        self.fields.head.to = to;
-        self
-    }
-
-    /// Frees the unused part of the list of entries. A list from the pool may be long.
-    pub(crate) fn shrink(&mut self) {
-        self.entries.shrink_to_fit();
     }
 
     /// Returns about how much memory the message takes.

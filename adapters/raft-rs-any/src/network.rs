@@ -3,16 +3,14 @@
 use crate::inbox::Inbox;
 use crate::old_network::OldNetwork;
 use crate::order::send_by_peer;
-use crate::proposals::{HOLD_MAX, Holding, Proposals};
 use crate::replicas::Replicas;
-use crate::{Drives, Input, RaftCrate, Received, WireMessage};
-use raftwire::raftpb::{Head, MessageType, RaftMessage};
+use crate::{Drives, Input, RaftCrate, WireMessage};
+use raftwire::raftpb::{MessageType, RaftMessage};
 use raftwire::transport::{
     Burst, MessageHandler, SendError, SentSnapshot, SnapshotBody, Transport, TransportConfig,
     TransportError,
 };
 use raftwire::{GroupId, MemberId};
-use std::marker::PhantomData;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::{fmt, io};
 use tokio::runtime::Handle;
@@ -27,7 +25,6 @@ pub struct Network<R: RaftCrate> {
     pub(crate) runtime: Handle,
     pub(crate) inbox: Arc<Inbox<R>>,
     old: Option<Arc<OldNetwork<R>>>,
-    proposals: Arc<Proposals>,
 }
 
 impl<R: RaftCrate> Network<R> {
@@ -65,13 +62,13 @@ impl<R: RaftCrate> Network<R> {
         let (replicas, has_groups) = (Replicas::default(), transport.config().has_groups);
         let inbox = Arc::new(Inbox { deliver: Box::new(deliver), replicas, has_groups });
         let (transport, runtime) = (transport.clone(), runtime.clone());
-        Self { transport, group, runtime, inbox, old: None, proposals: Arc::default() }
+        Self { transport, group, runtime, inbox, old: None }
     }
 
     /// Passes the messages for peers without raftwire to `send`. Call it before you add peers or clone the network.
     ///
     /// The choice follows each peer when it is upgraded or goes back. A peer that refuses a secret or a certificate
-    /// never counts as old. Until the first dial of a peer has ended, up to 4 MiB of its messages wait.
+    /// never counts as old. Until the first dial of a peer has ended, `send` gets its proposals, and up to 4 MiB of other messages wait.
     /// `send` also gets the messages for hosts that the transport does not know, such as the old leader of a new node.
     ///
     /// `send` runs under a lock, so it may change the state that it owns. It must neither block nor send on this network.
@@ -166,9 +163,7 @@ impl<R: RaftCrate> Network<R> {
     /// holds, raftwire drops the rest, and makes raft-rs send them again when the queue has drained.
     /// So `max_size_per_msg` and `max_inflight_msgs` need not fit the size of the queue.
     ///
-    /// If the leader has been silent for 250 ms since a forwarded proposal, up to 1 MiB of further ones waits here for up to 10 s.
-    /// They go to the first leader that this node hears, or come back as inputs if this node wins the election.
-    /// A proposal that does not fit is sent at once, and so overtakes them.
+    /// The proposals that a follower forwards keep their order, whatever their sizes. None is held for a later leader, or sent again.
     pub fn send(&self, messages: impl IntoIterator<Item = R::Message>) {
         self.send_all(messages, |_| false);
     }
@@ -222,78 +217,6 @@ impl<R: RaftCrate> Network<R> {
     }
 
     fn send_one(&self, burst: &Burst<'_, WireMessage>, message: R::Message, may_wait: bool) {
-        let head = R::head(&message);
-        if head.message_type == MessageType::PROP && self.proposals.must_wait() {
-            return self.hold(burst, message);
-        }
-        self.send_now(burst, message, may_wait);
-        if self.proposals.is_waiting() {
-            self.release_proposals(burst, &head);
-        }
-    }
-
-    #[cold]
-    fn hold(&self, burst: &Burst<'_, WireMessage>, proposal: R::Message) {
-        let leader = R::head(&proposal).to;
-        match self.proposals.hold(R::to_wire(proposal)) {
-            Holding::First => {
-                let upgrade = self.downgrade();
-                self.runtime.spawn(async move {
-                    tokio::time::sleep(HOLD_MAX).await;
-                    let Some(network) = upgrade() else { return };
-                    let late = network.proposals.take_late();
-                    network.forward(&network.transport.burst(), late, leader);
-                });
-            }
-            Holding::Further => {}
-            Holding::Refused(proposal) => self.send_now(burst, R::from_wire(proposal), false),
-        }
-    }
-
-    /// Returns a function that makes a clone, unless the application has dropped all of its own.
-    fn downgrade(&self) -> impl FnOnce() -> Option<Self> + use<R> {
-        let (transport, group, runtime) =
-            (self.transport.clone(), self.group, self.runtime.clone());
-        let (inbox, proposals) = (Arc::downgrade(&self.inbox), Arc::downgrade(&self.proposals));
-        let old = self.old.as_ref().map(Arc::downgrade);
-        move || {
-            let (inbox, proposals) = (inbox.upgrade()?, proposals.upgrade()?);
-            Some(Self {
-                transport,
-                group,
-                runtime,
-                inbox,
-                old: old.and_then(|it| it.upgrade()),
-                proposals,
-            })
-        }
-    }
-
-    /// Sends the held proposals to the leader, if an outgoing message shows which node is the leader.
-    fn release_proposals(&self, burst: &Burst<'_, WireMessage>, sent: &Head) {
-        match sent.message_type {
-            // raft-rs sends this response to a leader of an earlier term.
-            MessageType::APP_RESP if sent.index == 0 => {}
-            MessageType::APP_RESP | MessageType::HEARTBEAT_RESP => {
-                self.forward(burst, self.proposals.release(), sent.to);
-            }
-            MessageType::APP | MessageType::HEARTBEAT => {
-                for proposal in self.proposals.release() {
-                    let own = Received(proposal.with_receiver(sent.from), PhantomData);
-                    (self.inbox.deliver)(Input::Message(own));
-                }
-            }
-            _ => {}
-        }
-    }
-
-    fn forward(&self, burst: &Burst<'_, WireMessage>, proposals: Vec<WireMessage>, to: MemberId) {
-        for proposal in proposals {
-            self.send_now(burst, R::from_wire(proposal.with_receiver(to)), false);
-        }
-    }
-
-    fn send_now(&self, burst: &Burst<'_, WireMessage>, message: R::Message, may_wait: bool) {
         let host = self.inbox.replicas.host_of(R::head(&message).to.0);
         let message = match &self.old {
             Some(old) => old.divert(self, host, message),
@@ -347,7 +270,6 @@ impl<R: RaftCrate> Clone for Network<R> {
             runtime: self.runtime.clone(),
             inbox: self.inbox.clone(),
             old: self.old.clone(),
-            proposals: self.proposals.clone(),
         }
     }
 }

@@ -52,8 +52,10 @@ impl<R: RaftCrate> OldNetwork<R> {
         self.depose_old_leader(R::head(&message), is_old == Some(true));
         let mut waiting = self.waiting();
         let has_task = waiting.contains_key(&host);
-        if is_dialing || has_task {
-            let head = R::head(&message);
+        // A client may give a proposal up, so it must not wait. A node that has a leader and no verdict has heard that
+        // leader on the old network.
+        let head = R::head(&message);
+        if (is_dialing || has_task) && head.message_type != MessageType::PROP {
             let fits = waiting.entry(host).or_default().push(R::to_wire(message));
             drop(waiting);
             if !has_task {

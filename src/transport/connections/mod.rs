@@ -11,8 +11,6 @@ pub(crate) mod dial;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub(crate) mod greeting;
 mod outgoing;
-#[cfg(feature = "compression")]
-pub(crate) mod packed_request;
 pub(crate) mod pipeline;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub(crate) mod probe;

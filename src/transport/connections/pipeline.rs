@@ -1,7 +1,6 @@
 //! The pipeline: messages that are sent as HTTP requests, on connections that this member dials.
 //!
-//! It carries messages while the peer has opened no stream, and large ones that would delay others on the
-//! `message` stream.
+//! It carries messages while the peer has opened no stream.
 //!
 //! ```text
 //! Transport::send ──▶ PipelineLane ──batches──▶ PipelineWriter ──▶ the connection that this member dialed
@@ -17,8 +16,6 @@
 //! Source: etcd 3.7.4, `rafthttp/pipeline.go:64-176`.
 
 use super::context::TaskContext;
-#[cfg(feature = "compression")]
-use super::packed_request::pack_request;
 use crate::MemberId;
 use crate::transport::net::client::HttpClient;
 use crate::transport::net::first::{First, first};
@@ -82,8 +79,6 @@ impl<M: TransportMessage> PipelineWriter<M> {
             was_answered: false,
             wakes,
             process: None,
-            #[cfg(feature = "compression")]
-            packer: None,
         })
     }
 
@@ -221,9 +216,6 @@ pub(crate) struct Attached<M: TransportMessage> {
     wakes: u64,
     /// The process that was behind the address when the connection was last used.
     process: Option<Process>,
-    /// Created when the first large message is posted to a peer that supports compression.
-    #[cfg(feature = "compression")]
-    packer: Option<crate::transport::protocol::compression::Packer>,
 }
 
 impl<M: TransportMessage> Attached<M> {
@@ -311,14 +303,6 @@ impl<M: TransportMessage> Attached<M> {
         let Some(TakenBatch { batch, .. }) = &mut self.batch else {
             return Ok(None);
         };
-        // An open compressed stream shows that the peer supports compression. With groups, large messages use that stream instead.
-        #[cfg(feature = "compression")]
-        if !self.context.identity.has_groups && self.peer.queue(StreamKind::Message).is_packed() {
-            let head = || message_head(&self.context.identity, self.peer.id, &self.url);
-            pack_request(batch.buffer(), &mut self.packer, head)
-                .await
-                .map_err(ConnectionError::Io)?;
-        }
         let mut client = match self.client.take() {
             Some((client, used)) if used.elapsed() < REUSE_MAX && !client.is_outdated() => client,
             _ => HttpClient::dial(&self.context, &self.peer, &self.url).await?,

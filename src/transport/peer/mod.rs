@@ -24,7 +24,6 @@ use crate::transport::protocol::signature::Signature;
 use crate::transport::report::drops::Drops;
 use crate::transport::report::measurements::Measurements;
 use crate::transport::report::message_class::is_peer_message;
-use crate::transport::report::message_class::payload_bytes;
 use crate::transport::report::snapshot_counters::SnapshotCounters;
 use crate::transport::report::stats::{PeerStats, StreamCounters};
 use crate::transport::send::deferral::PAUSE_AFTER_REQUEST;
@@ -49,8 +48,6 @@ pub(crate) struct Peer {
     /// Announces when the contact changes, and when the peer is cut or closed.
     changes: Changes,
     detection: Arc<Detection>,
-    /// See [`TransportConfig::large_bytes`].
-    large_bytes: usize,
     has_groups: bool,
     is_duplex: bool,
     defers_appends: bool,
@@ -146,8 +143,6 @@ impl Peer {
             contact: Mutex::new(Contact::new([config.id, id], urls, config.redial, Instant::now())),
             detection,
             changes: Changes::default(),
-            // Only the streams give each group its share.
-            large_bytes: if config.has_groups { usize::MAX } else { config.large_bytes },
             has_groups: config.has_groups,
             is_duplex: config.is_duplex,
             snapshot_places: SnapshotPlaces::new(&config.snapshot_limits),
@@ -183,7 +178,7 @@ impl Peer {
     /// Queues a message on its stream, or on the pipeline while the stream is closed.
     ///
     /// Source: etcd 3.7.4, `rafthttp/peer.go:337-349` (`pick`).
-    /// Two things differ. Appends and large proposals do not take the
+    /// Two things differ. Appends do not take the
     /// `message` stream, where they would delay heartbeats. And if messages change to another way, the first one
     /// waits there until earlier ones have left.
     #[inline]
@@ -202,7 +197,6 @@ impl Peer {
         }
         let has_own_way = match class {
             MessageClass::Snapshot => true,
-            MessageClass::Proposal => self.is_large(message),
             MessageClass::Other if !is_peer_message(message.head().message_type) => {
                 return Err(SendError::MessageType(message.head().message_type));
             }
@@ -253,7 +247,6 @@ impl Peer {
         // The last way is used only if the peer has no address, so that nothing can be posted to it.
         let ways: &[Way] = match class {
             MessageClass::Append => &[msgapp, Way::Pipeline, stream],
-            MessageClass::Proposal if self.is_large(message) => &[Way::Pipeline, stream],
             _ if is_answer => &[Way::Answers, stream, Way::Pipeline],
             _ => &[stream, Way::Pipeline],
         };
@@ -289,11 +282,6 @@ impl Peer {
             true => Err(SendError::Stopped),
             false => Err(SendError::NoStream),
         }
-    }
-
-    /// Whether a proposal is too large for the `message` stream.
-    fn is_large<M: RaftMessage>(&self, message: &M) -> bool {
-        payload_bytes(message) >= self.large_bytes
     }
 
     #[inline]

@@ -101,6 +101,8 @@ pub(crate) struct Batch {
 pub(super) struct After {
     /// Resolves once these messages are written or lost.
     pub(super) flushed: oneshot::Receiver<()>,
+    /// Whether the batch leaves after some time, also if these messages still wait.
+    pub(super) has_limit: bool,
     /// Ends the wait. It starts when the writer first asks for the batch, because `send` may be called outside of
     /// a runtime.
     pub(super) timer: Option<Pin<Box<Sleep>>>,

@@ -51,6 +51,7 @@ const URGENT_IN_A_ROW_MAX: u32 = 8;
 /// How long a message waits for earlier ones that took another way.
 ///
 /// This keeps the order if both ways work. If the other way hangs, heartbeats must not hang too.
+/// The requests of clients wait until the earlier ones are answered or lost, because raft does not restore their order.
 const AFTER_MAX: Duration = Duration::from_secs(1);
 
 /// If a group has queued this many bytes of appends, its next appends wait behind the messages of other groups.
@@ -268,7 +269,7 @@ impl SendQueue {
             };
             batch.start(connection.format, bytes_max);
             if let Some(flushed) = flushed {
-                batch.after = Some(After { flushed, timer: None });
+                batch.after = Some(After { flushed, has_limit: !class.has_requests(), timer: None });
             }
             lane.batches.push_back(batch);
             lane.started += 1;
@@ -516,11 +517,11 @@ impl Lane {
     /// Whether the next batch waits for earlier messages on another way.
     fn is_blocked(&mut self, waker: &Waker) -> bool {
         let after = self.batches.front_mut().and_then(|batch| batch.after.as_mut());
-        after.is_some_and(|After { flushed, timer }| {
+        after.is_some_and(|After { flushed, has_limit, timer }| {
             let mut cx = Context::from_waker(waker);
-            let timer = timer.get_or_insert_with(|| Box::pin(sleep(AFTER_MAX)));
+            let timer = has_limit.then(|| timer.get_or_insert_with(|| Box::pin(sleep(AFTER_MAX))));
             Pin::new(flushed).poll(&mut cx).is_pending()
-                && timer.as_mut().poll(&mut cx).is_pending()
+                && timer.is_none_or(|timer| timer.as_mut().poll(&mut cx).is_pending())
         })
     }
 }

@@ -59,12 +59,9 @@ pub struct TransportConfig {
     /// secrets in other entries, byte by byte.
     ///
     /// This takes effect only between two members that both have the setting. Each incoming stream then takes 1 MiB of the
-    /// budget of `pool`. Calls, and snapshots in one request, are not compressed.
+    /// budget of `pool`. Calls, posted messages, and snapshots in one request are not compressed.
     ///
-    /// Each compressed request takes 1 MiB of the budget too. Requests from other addresses than those of peers, such as
-    /// that of a proxy, have a separate budget, which is an eighth of that of `pool`.
-    ///
-    /// Compression needs up to 2 MiB of memory for each outgoing stream, and for each connection that posts messages.
+    /// Compression needs up to 2 MiB of memory for each outgoing stream.
     /// The statistics of streams count compressed bytes. For snapshots, the statistics and the rate limit count uncompressed bytes.
     #[cfg(feature = "compression")]
     pub compresses: bool,
@@ -80,13 +77,6 @@ pub struct TransportConfig {
     pub pool: Pool,
     /// The limits of the send queues.
     pub queue: QueueLimits,
-    /// A proposal with this many bytes of data is sent as a request of its own. 64 KiB by default.
-    ///
-    /// On the `message` stream it would delay heartbeats. But it may overtake a smaller proposal, which is still on
-    /// its way there. With `usize::MAX`, and with groups, proposals keep their order.
-    ///
-    /// Only one such request passes in each round trip. So take `usize::MAX` if far followers forward many large proposals.
-    pub large_bytes: usize,
     /// The longest request and the longest answer of a [call](crate::transport::Transport::call). 16 MiB by default, and at most 2 GiB.
     ///
     /// If the caller and the callee have different limits, the lower one applies.
@@ -158,7 +148,6 @@ impl TransportConfig {
             defers_appends: true,
             pool: Pool::default(),
             queue: QueueLimits::default(),
-            large_bytes: 64 << 10,
             call_bytes_max: 16 << 20,
             snapshot_limits: SnapshotLimits::default(),
             timeouts: Timeouts::default(),

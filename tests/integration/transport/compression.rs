@@ -75,7 +75,7 @@ async fn large_proposals_shrink_only_if_both_members_agree() {
             one.send_and_settle(&sent).await;
             assert!(two.receive(1).await == sent);
         }
-        let stats = one.peer(2).pipeline;
+        let stats = one.peer(2).streams[1];
         assert_eq!(
             (stats.written_messages, stats.written_bytes < 300_000),
             (4, compresses == [true; 2])

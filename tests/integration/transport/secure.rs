@@ -25,10 +25,10 @@ pub(crate) async fn exchange_and_stop(members: [Member; 2]) {
     let [one, two] = &members;
     let sent = appends(&SIZES);
     one.send_all(&sent);
-    let (posted, vote) = (proposal(200_000), control(MessageType::VOTE, 1, 2, 7));
-    one.send_all(&[posted.clone(), vote.clone()]);
+    let (large, vote) = (proposal(200_000), control(MessageType::VOTE, 1, 2, 7));
+    one.send_all(&[large.clone(), vote.clone()]);
     let mut received = two.receive(sent.len() + 2).await;
-    assert!(received.contains(&posted) && received.contains(&vote));
+    assert!(received.contains(&large) && received.contains(&vote));
     received.retain(|message| message.message_type == MessageType::APP);
     assert!(received == sent);
 

@@ -4,8 +4,8 @@ use crate::cluster::Host;
 use crate::{Build, message};
 use raft::eraftpb::Message;
 use raft::eraftpb::MessageType::{
-    MsgAppendResponse, MsgHeartbeat, MsgHeartbeatResponse, MsgRequestVote, MsgRequestVoteResponse,
-    MsgSnapshot,
+    MsgAppendResponse, MsgHeartbeat, MsgHeartbeatResponse, MsgPropose, MsgRequestVote,
+    MsgRequestVoteResponse, MsgSnapshot,
 };
 use raftwire::transport::{Secret, TransportConfig};
 use raftwire_raft_rs_any::{Input, MemberId};
@@ -107,6 +107,13 @@ async fn leaves_an_unknown_host_to_the_old_network() {
     let (host, old, _silent) = start(|_| ());
     host.network.send([message(MsgHeartbeat, 1, 3)]);
     assert_eq!(old.try_recv().unwrap().to, 3);
+}
+
+#[tokio::test]
+async fn a_proposal_does_not_wait_for_a_server_that_ignores_the_first_dial() {
+    let (host, old, _silent) = start(|_| ());
+    host.network.send([MsgHeartbeatResponse, MsgPropose].map(|kind| message(kind, 1, 2)));
+    assert_eq!(Vec::from_iter(old.try_iter().map(|it| it.msg_type)), [MsgPropose]);
 }
 
 #[tokio::test]

@@ -1,108 +1,175 @@
-//! Forwarded proposals while the leader is silent.
+//! Forwarded proposals arrive in order, at most once, and never long after they were made.
 
-use crate::{Build, message};
-use raft::eraftpb::MessageType::{
-    self, MsgAppendResponse, MsgHeartbeat, MsgHeartbeatResponse, MsgPropose, MsgRequestVote,
-};
-use raftwire_raft_rs_any::{ClusterId, Input, MemberId, Network, config};
-use std::sync::mpsc;
+use crate::cluster::{Host, Node};
+use crate::message;
+use raft::eraftpb::MessageType::MsgPropose;
+use raft::storage::MemStorage;
+use raftwire::transport::PeerStats;
+use raftwire_raft_rs_any::{Input, MemberId};
+use raftwire_testkit::links::Links;
+use raftwire_testkit::until;
 use std::time::Duration;
-use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep};
 
-/// Node 1. It knows no peer, so it reports the receiver of each message that it sends as unreachable.
-struct Follower(Network<Build>, mpsc::Receiver<Input<Build>>);
+const TURN: Duration = Duration::from_millis(10);
+const TURNS_PER_TICK: u32 = 10;
+const MIB: usize = 1 << 20;
 
-impl Follower {
-    /// Returns a node that has just sent a proposal to node 2.
-    fn waiting() -> Self {
-        let ((sender, inputs), config) = (mpsc::channel(), config(MemberId(1), ClusterId(7)));
-        let deliver = move |input| drop(sender.send(input));
-        let follower = Self(Network::start(config, &Handle::current(), deliver).unwrap(), inputs);
-        assert_eq!(follower.propose(0), [2]);
-        follower
-    }
-
-    fn propose(&self, bytes: usize) -> Vec<u64> {
-        let mut proposal = message(MsgPropose, 1, 2);
-        proposal.entries[0].data = vec![0; bytes].into();
-        self.0.send([proposal]);
-        self.receivers()
-    }
-
-    fn send(&self, kind: MessageType, to: u64) -> Vec<u64> {
-        self.0.send([message(kind, 1, to)]);
-        self.receivers()
-    }
-
-    fn receivers(&self) -> Vec<u64> {
-        let receiver = |input| match input {
-            Input::Unreachable(to) => to,
-            other => panic!("{other:?}"),
-        };
-        self.1.try_iter().map(receiver).collect()
-    }
+fn host_on(links: &Links, id: u64) -> Host {
+    let host = Host::start(id, |it| links.configure(it));
+    links.plug(id, host.network.transport());
+    host
 }
 
-async fn pass(ms: u64) {
-    tokio::time::sleep(Duration::from_millis(ms)).await;
+/// Three voters. Node 1 leads, and node 2 has the next shortest election timeout.
+struct Cluster {
+    nodes: [Node; 3],
+    /// Until this time, node 1 waits for its disk or is dead.
+    leader_busy_until: Instant,
+    turns: u32,
+}
+
+impl Cluster {
+    async fn start(bytes_per_second: usize) -> Self {
+        let links = Links::with_rate(u32::try_from(bytes_per_second).unwrap(), TURN / 10);
+        let nodes = [1, 2, 3].map(|id| {
+            let host = host_on(&links, id);
+            (1..=3).for_each(|peer| host.network.set_peer(peer, Links::address(peer)).unwrap());
+            let ticks = 20 * usize::try_from(id).unwrap();
+            let config = raft::Config {
+                min_election_tick: ticks,
+                max_election_tick: ticks + 1,
+                pre_vote: true,
+                max_size_per_msg: 64 << 10,
+                ..raft::Config::new(id)
+            };
+            let log = MemStorage::new_with_conf_state((vec![1, 2, 3], vec![]));
+            let logger = slog::Logger::root(slog::Discard, slog::o!());
+            Node { host, raw: raft::RawNode::new(&config, log, &logger).unwrap(), applied: vec![] }
+        });
+        let mut cluster = Self { nodes, leader_busy_until: Instant::now(), turns: 0 };
+        // This ends between two heartbeats.
+        cluster.run(3050).await;
+        assert!(cluster.nodes.iter().all(|node| node.raw.raft.leader_id == 1));
+        cluster
+    }
+
+    async fn run(&mut self, ms: u64) {
+        let end = Instant::now() + Duration::from_millis(ms);
+        while Instant::now() < end {
+            self.turns += 1;
+            let busy = usize::from(Instant::now() < self.leader_busy_until);
+            for node in &mut self.nodes[busy..] {
+                if self.turns.is_multiple_of(TURNS_PER_TICK) {
+                    node.raw.tick();
+                }
+                node.turn();
+            }
+            sleep(TURN).await;
+        }
+    }
+
+    fn stall_leader(&mut self, ms: u64) {
+        self.leader_busy_until = Instant::now() + Duration::from_millis(ms);
+    }
+
+    /// Proposes `bytes` times the byte `value`. A node without a leader refuses that.
+    fn propose(&mut self, node: usize, value: u8, bytes: usize) {
+        let _ = self.nodes[node - 1].raw.propose(Vec::new(), vec![value; bytes]);
+    }
+
+    fn applied(&self, node: usize) -> Vec<u8> {
+        self.nodes[node - 1].applied.iter().filter_map(|it| it.data.first().copied()).collect()
+    }
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_waits_while_the_leader_is_heard() {
-    let node = Follower::waiting();
-    for _ in 0..3 {
-        pass(249).await;
-        assert_eq!(node.propose(0), [2]);
-        assert_eq!(node.send(MsgHeartbeatResponse, 2), [2]);
-        pass(60_000).await;
-        assert_eq!(node.propose(0), [2]);
+async fn writes_that_clients_repeat_while_the_leader_is_dead_are_applied_once() {
+    for period_ms in [1000, 500] {
+        let mut cluster = Cluster::start(100 * MIB).await;
+        cluster.nodes[0].host.network.transport().abort();
+        cluster.stall_leader(3_600_000);
+        for _ in 0..10_000 / period_ms {
+            let applied = cluster.applied(3);
+            (0..10).filter(|it| !applied.contains(it)).for_each(|it| cluster.propose(3, it, 8));
+            cluster.run(period_ms).await;
+        }
+        assert_eq!(cluster.applied(3), Vec::from_iter(0..10), "every {period_ms} ms");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn held_proposals_go_once_to_the_next_leader() {
-    let node = Follower::waiting();
-    pass(250).await;
-    assert_eq!([node.propose(0), node.propose(0)], [[0; 0]; 2]);
-    assert_eq!(node.send(MsgRequestVote, 3), [3]);
-    assert_eq!(node.send(MsgAppendResponse, 2), [2], "this answers a leader of an earlier term");
-    assert_eq!(node.send(MsgHeartbeatResponse, 3), [3, 3, 3]);
-    assert_eq!(node.send(MsgHeartbeatResponse, 3), [3]);
+async fn a_write_that_was_given_up_does_not_replace_a_newer_one() {
+    let mut cluster = Cluster::start(100 * MIB).await;
+    let follower = cluster.nodes[2].host.network.transport().clone();
+    let others = [MemberId(1), MemberId(2)];
+    others.into_iter().for_each(|peer| follower.cut_peer(peer));
+    for _ in 0..2 {
+        cluster.propose(3, b'o', 8);
+        cluster.run(400).await;
+    }
+    cluster.propose(1, b'n', 8);
+    cluster.run(7200).await;
+    others.into_iter().for_each(|peer| follower.mend_peer(peer));
+    cluster.run(15_000).await;
+    assert_eq!([cluster.applied(1), cluster.applied(3)], [b"n"; 2]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_wins_the_election_gets_its_proposals_back_in_order() {
-    let node = Follower::waiting();
-    pass(250).await;
-    assert_eq!([node.propose(1), node.propose(2)], [[0; 0]; 2]);
-    node.0.send([message(MsgHeartbeat, 1, 2)]);
-    let own = node.1.try_iter().filter_map(|input| match input {
-        Input::Message(received) => Some(received.into_message()),
+async fn proposals_keep_their_order_during_a_slow_sync_of_the_leader() {
+    let mut cluster = Cluster::start(100 * MIB).await;
+    cluster.stall_leader(300);
+    cluster.propose(2, 1, 100 << 10);
+    cluster.run(270).await;
+    (2..=20).for_each(|value| cluster.propose(2, value, 100 << 10));
+    cluster.run(3000).await;
+    assert_eq!(cluster.applied(2), Vec::from_iter(1..=20));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_proposal_reaches_a_leader_that_waits_for_its_disk() {
+    let mut cluster = Cluster::start(100 * MIB).await;
+    cluster.stall_leader(800);
+    for value in 1..=2 {
+        cluster.propose(2, value, 8);
+        cluster.run(300).await;
+    }
+    let proposals = cluster.nodes[0].host.inputs.try_iter().filter_map(|input| match input {
+        Input::Message(received) => received.into_message().entries.pop(),
         _ => None,
     });
-    assert_eq!(Vec::from_iter(own.map(|it| (it.to, it.entries[0].data.len()))), [(1, 1), (1, 2)]);
+    assert_eq!(Vec::from_iter(proposals.map(|it| it.data[0])), [1, 2]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_stays_silent_gets_the_proposals_after_ten_seconds() {
-    let node = Follower::waiting();
-    for _ in 0..2 {
-        pass(1000).await;
-        assert!(node.propose(0).is_empty());
+async fn proposals_of_any_sizes_keep_their_order_on_a_slow_link() {
+    for sizes in [&[2 * MIB, 8][..], &[900 << 10, 8, MIB, 8, 100 << 10]] {
+        let mut cluster = Cluster::start(MIB).await;
+        (1..).zip(sizes).for_each(|(value, bytes)| cluster.propose(2, value, *bytes));
+        cluster.run(15_000).await;
+        assert_eq!(cluster.applied(1), Vec::from_iter((1..).take(sizes.len())), "{sizes:?}");
     }
-    pass(8990).await;
-    assert!(node.receivers().is_empty());
-    pass(20).await;
-    assert_eq!(node.receivers(), [2, 2]);
-    assert_eq!(node.send(MsgHeartbeatResponse, 2), [2]);
 }
 
+/// Without a stream each proposal takes a round trip, so the earlier ones need seconds.
 #[tokio::test(start_paused = true)]
-async fn a_proposal_that_does_not_fit_is_sent_alone() {
-    let node = Follower::waiting();
-    pass(250).await;
-    assert!(node.propose(600_000).is_empty());
-    assert_eq!(node.propose(600_000), [2]);
-    assert!(node.propose(0).is_empty());
-    assert_eq!(node.send(MsgHeartbeatResponse, 3), [3, 3, 3]);
+async fn proposals_on_a_new_stream_wait_for_all_that_were_posted() {
+    let links = Links::new(100, Duration::from_millis(50));
+    let [leader, follower] = [1, 2].map(|id| host_on(&links, id));
+    let propose = |value| {
+        let mut proposal = message(MsgPropose, 2, 1);
+        proposal.entries[0].data = vec![value].into();
+        follower.network.send([proposal]);
+    };
+    follower.network.set_peer(1, Links::address(1)).unwrap();
+    (0..40).for_each(propose);
+    leader.network.set_peer(2, Links::address(2)).unwrap();
+    let transport = follower.network.transport();
+    let has_streams = |it: &PeerStats| it.streams.iter().all(|stream| stream.is_outgoing_open);
+    until(|| transport.peer(MemberId(1)).filter(has_streams)).await;
+    assert!(transport.status(MemberId(1)).waiting.messages > 20);
+    (40..50).for_each(propose);
+    for value in 0..50 {
+        assert_eq!(leader.message().await.entries[0].data[..], [value]);
+    }
 }

@@ -437,8 +437,6 @@ fn start_transport<S: StateMachine>(
     settings.tls.clone_from(&config.tls);
     settings.urls = config.urls().to_vec();
     settings.redial.wait_max = REDIAL_WAIT_MAX;
-    // All proposals take the stream, as in etcd. As requests, only one large proposal would pass in each round trip.
-    settings.large_bytes = usize::MAX;
     adjust(&mut settings);
     let transport = Transport::new(settings)?;
     removed.for_each(|member| transport.remove_peer(member));

@@ -96,7 +96,6 @@ impl Member {
         let mut config = TransportConfig::new(OURS, CLUSTER);
         config.codec.dialect = dialect;
         // The digests are over proposals in their order.
-        config.large_bytes = usize::MAX;
         // A busy machine answers probes late, and that is an event.
         config.timeouts.probe = Duration::ZERO;
         // If a request takes too long, we repeat it. Then etcd may answer the old one last, and use its connection for

@@ -148,12 +148,6 @@ impl SendQueue {
         self.attached.load(Ordering::Acquire) != 0
     }
 
-    /// Whether a connection is attached whose peer has asked for compression.
-    #[cfg(feature = "compression")]
-    pub(crate) fn is_packed(&self) -> bool {
-        self.state().connection.as_ref().is_some_and(|connection| connection.format.is_packed)
-    }
-
     /// Whether connection `number` is attached.
     pub(crate) fn is_attached(&self, number: u64) -> bool {
         self.attached.load(Ordering::Acquire) == number
