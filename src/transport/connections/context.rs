@@ -221,14 +221,14 @@ impl<M: 'static> TaskContext<M> {
         counters: &StreamCounters,
     ) -> usize {
         let lost = queue.take_lost();
-        counters.lost_messages(lost.total());
+        counters.lost_messages(lost.counts.total());
         let Peer { id: peer, drops, .. } = peer;
         let peer = *peer;
-        for (class, messages) in lost.iter() {
+        for (class, messages) in lost.counts.iter() {
             drops.add(class, DropReason::Lost, messages as u64);
-            self.emit(&Event::Lost { peer, class, messages });
+            self.emit(&Event::Lost { peer, class, messages, groups: &lost.groups(class) });
         }
-        lost.total()
+        lost.counts.total()
     }
 }
 

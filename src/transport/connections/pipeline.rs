@@ -109,7 +109,7 @@ impl<M: TransportMessage> PipelineWriter<M> {
             }
             let (wakes, was_answered) = (attached.wakes, attached.was_answered);
             drop(attached);
-            // All groups hear of each loss. While the lane is closed, only a group that sends gets an error.
+            // With many groups, a dead peer would be dialed without a pause. While the lane is closed, `send` fails at once.
             let TransportConfig { has_groups, redial, .. } = *self.context.config;
             pause = match was_answered || !has_groups {
                 true => Duration::ZERO,

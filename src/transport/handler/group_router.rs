@@ -23,7 +23,7 @@ type Groups<M> = FxHashMap<GroupId, (Handler<M>, OnceLock<watch::Sender<()>>)>;
 /// | a group's handler | gets |
 /// |---|---|
 /// | `message`, `save_snapshot` | the messages and snapshots of the group |
-/// | `event` | the outcomes of the group's snapshots, and each [`Event::Lost`] and [`Event::Gone`], which name no group |
+/// | `event` | the outcomes of the group's snapshots, each [`Event::Lost`] that names the group, and each [`Event::Gone`] |
 /// | `poll_ready`, `poll_append_ready`, `poll_proposal_ready` | asked for appends and proposals only, as [`poll_group_ready`](MessageHandler::poll_group_ready) describes |
 ///
 /// ```
@@ -141,7 +141,8 @@ impl<M: 'static> MessageHandler<M> for GroupRouter<M> {
             Event::SnapshotWritten { group, .. } | Event::SnapshotLost { group, .. } => {
                 self.find(*group).into_iter().collect()
             }
-            Event::Lost { .. } | Event::Gone { .. } => {
+            Event::Lost { groups, .. } => groups.iter().filter_map(|it| self.find(*it)).collect(),
+            Event::Gone { .. } => {
                 self.read().values().map(|(handler, _)| handler.clone()).collect()
             }
             _ => Vec::new(),

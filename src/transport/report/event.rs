@@ -170,6 +170,8 @@ pub enum Event<'a> {
         class: MessageClass,
         /// The number of messages.
         messages: usize,
+        /// Each group that has lost one of them.
+        groups: &'a [GroupId],
     },
     /// Received messages were dropped, because the handler was not ready for them.
     ///
@@ -312,7 +314,7 @@ impl fmt::Display for Event<'_> {
             }
             Self::Gone { peer } => write!(f, "the process of {peer} seems to have ended"),
             Self::NotPosted { peer, error } => write!(f, "cannot post messages to {peer}: {error}"),
-            Self::Lost { peer, class, messages } => {
+            Self::Lost { peer, class, messages, .. } => {
                 write!(f, "lost {messages} {class} messages to {peer}")
             }
             Self::Dropped { peer, class, messages } => {

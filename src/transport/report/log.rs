@@ -133,7 +133,7 @@ fn write(event: &Event<'_>, names: &MemberNames, Facts { address, sender, differ
         Event::NotPosted { peer, error } => {
             warn!(peer = name(peer), address, %error, difference, "cannot send messages as requests")
         }
-        Event::Lost { peer, class, messages } => {
+        Event::Lost { peer, class, messages, .. } => {
             debug!(peer = name(peer), %class, messages, "lost messages")
         }
         Event::Dropped { peer, class, messages } => {

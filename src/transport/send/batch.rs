@@ -88,8 +88,8 @@ pub(crate) struct Batch {
     refer_bytes_min: [usize; 2],
     /// Earlier messages that must leave on another way first.
     pub(super) after: Option<After>,
-    /// With groups: the group and the bytes of each message.
-    pub(super) groups: Vec<(GroupId, usize)>,
+    /// With groups, and in a request: the group, the class and the bytes of each message.
+    pub(super) groups: Vec<(GroupId, MessageClass, usize)>,
     /// How many batches of the urgent lane must be written first. They may have earlier messages of the same groups.
     pub(super) urgent_before: u64,
     /// The result of a [direct](super::direct) write, until the writer has taken it.

@@ -16,6 +16,7 @@ mod direct;
 pub(crate) mod encoder;
 mod joined;
 pub(crate) mod lane;
+mod losses;
 #[cfg(feature = "compression")]
 mod packing;
 pub(crate) mod queue;

@@ -20,12 +20,12 @@ mod timing;
 use super::batch::{After, BATCH_BYTES_MAX, BULK_BYTES_MAX, Batch, BatchFormat};
 use super::direct::Direct;
 use super::encoder::Encoder;
+use super::losses::Losses;
 use super::shares::Shares;
 use crate::GroupId;
 #[cfg(feature = "etcd-2")]
 use crate::error::EncodeErrorKind;
 use crate::raftpb::{Head, RaftMessage};
-use crate::transport::report::message_class::ClassCounts;
 use crate::transport::{Commits, Deferral, MessageClass, QueueLevel, QueueLimits, SendError};
 use std::collections::VecDeque;
 use std::future::Future;
@@ -97,7 +97,7 @@ struct State {
     /// The lowest number of unused batches since the last heartbeat.
     spare_min: usize,
     /// Messages that were lost and not reported yet.
-    lost: ClassCounts,
+    lost: Losses,
     flushes: Vec<Flush>,
     /// Set when the stream is closed for good.
     closed: Option<Close>,
@@ -294,8 +294,10 @@ impl SendQueue {
                 batch.commit(class, bytes);
                 lane.level.messages += 1;
                 lane.level.bytes += bytes;
+                if self.has_groups || matches!(encoder, Encoder::Request(_)) {
+                    batch.groups.push((group, class, bytes));
+                }
                 if self.has_groups {
-                    batch.groups.push((group, bytes));
                     lane.shares.add(group, bytes);
                     if lane_index == BULK && !self.has_bulk_lane {
                         batch.urgent_before = urgent_started;
@@ -490,14 +492,14 @@ impl SendQueue {
         Some(flushed)
     }
 
-    /// Takes the counts of messages lost since the last call.
-    pub(crate) fn take_lost(&self) -> ClassCounts {
+    /// Takes the losses since the last call.
+    pub(crate) fn take_lost(&self) -> Losses {
         std::mem::take(&mut self.state().lost)
     }
 
     /// Counts the messages of a batch as lost. Pass the batch to [`next`](Self::next) afterwards.
     pub(crate) fn count_lost(&self, batch: &TakenBatch) {
-        self.state().lost.add_all(batch.batch.counts());
+        self.state().lost.add(&batch.batch);
     }
 
     /// Returns the number and size of the messages that wait or are being written.

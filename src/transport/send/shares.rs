@@ -5,6 +5,7 @@
 //! `queue.rs` holds the messages, and chooses their lanes.
 
 use crate::GroupId;
+use crate::transport::MessageClass;
 use crate::transport::{QueueLevel, QueueLimits};
 use rustc_hash::FxHashMap;
 use std::collections::hash_map::Entry;
@@ -63,9 +64,9 @@ impl Shares {
         share.bytes += bytes;
     }
 
-    /// Subtracts the messages of a written batch, each with its group and its bytes.
-    pub(super) fn subtract(&mut self, messages: &[(GroupId, usize)]) {
-        for &(group, bytes) in messages {
+    /// Subtracts the messages of a written batch, each with its group, its class and its bytes.
+    pub(super) fn subtract(&mut self, messages: &[(GroupId, MessageClass, usize)]) {
+        for &(group, _, bytes) in messages {
             if let Some((_, share)) = self.first.as_mut().filter(|first| first.0 == group) {
                 if share.subtract(bytes) {
                     self.first = None;

@@ -90,6 +90,12 @@ impl MessageHandler<Message> for Fallback {
                     self.interrupt_appends(*peer);
                 }
             }
+            // Requests to a replica are sent in its inbox, which the router does not know.
+            Event::Lost { peer, groups, .. } => {
+                let known = |inbox| self.groups.inboxes().get(inbox).copied();
+                let calls = |group| self.groups.all().get(&group).map(|it| it.calls.clone());
+                groups.iter().filter_map(known).filter_map(calls).for_each(|it| it.fail(*peer));
+            }
             // These streams carry appends and their answers. The router passes `Ended` to no group.
             Event::Ended {
                 peer, kind: StreamKind::MsgApp, direction: Direction::Outgoing, ..

@@ -4,12 +4,15 @@ use crate::cluster::Host;
 use crate::old_network::{http_server, old_server};
 use crate::{Build, message};
 use raft::eraftpb::MessageType::MsgHeartbeat;
-use raftwire::transport::{Fault, Metrics, PeerStatus, Secret, TransportConfig};
-use raftwire_raft_rs_any::{ClusterId, MemberId, Network, config};
+use raftwire::transport::{
+    Fault, GroupRouter, Metrics, PeerStatus, Secret, Transport, TransportConfig,
+};
+use raftwire_raft_rs_any::{ClusterId, GroupId, MemberId, Network, config};
+use raftwire_testkit::links::Links;
 use raftwire_testkit::port::ReservedPort;
 use raftwire_testkit::until;
 use std::net::TcpListener;
-use std::sync::{Mutex, mpsc};
+use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 use tokio::runtime::Handle;
 
@@ -191,4 +194,31 @@ async fn an_old_node_stays_reachable_while_its_second_address_is_closed() {
         assert!(urls.iter().all(|url| error.contains(&url.to_string())), "{error}");
         assert_eq!(network.transport().status(MemberId(26)).is_reachable, Some(true));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_groups_that_send_to_a_dead_host_hear_of_it() {
+    let mut config = config(MemberId(1), ClusterId(7));
+    config.has_groups = true;
+    Links::new(100, Duration::from_millis(1)).configure(&mut config);
+    let (transport, router) = (Transport::new(config).unwrap(), Arc::new(GroupRouter::new()));
+    transport.start(router.clone(), &Handle::current()).unwrap();
+    let (sender, reports) = mpsc::channel();
+    let networks = Vec::from_iter((0..2000).map(|group| {
+        let sender = sender.clone();
+        let deliver = move |_| sender.send(group).unwrap();
+        let network =
+            Network::<Build>::new(&transport, GroupId(group), &Handle::current(), deliver);
+        router.insert(GroupId(group), network.handler());
+        network
+    }));
+    networks[0].set_peer(2, Links::address(2)).unwrap();
+    for network in &networks[..200] {
+        network.send([message(MsgHeartbeat, 1, 2)]);
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    let mut reports = Vec::from_iter(reports.try_iter());
+    reports.sort_unstable();
+    assert!(reports == Vec::from_iter(0..200), "{} reports", reports.len());
 }

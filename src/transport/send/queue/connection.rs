@@ -71,7 +71,7 @@ impl SendQueue {
             self.detach(&mut state);
         }
         if let Some(TakenBatch { batch, lane }) = unwritten {
-            state.lost.add_all(batch.counts());
+            state.lost.add(&batch);
             state.finish_batch(lane, &batch);
         }
     }
@@ -108,7 +108,7 @@ impl SendQueue {
             state.lanes[lane].level = QueueLevel::default();
             state.lanes[lane].shares = Shares::default();
             while let Some(batch) = state.lanes[lane].batches.pop_front() {
-                state.lost.add_all(batch.counts());
+                state.lost.add(&batch);
                 state.finish_batch(lane, &batch);
             }
         }

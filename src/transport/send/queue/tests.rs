@@ -142,7 +142,7 @@ async fn no_byte_can_follow_a_part_of_a_direct_write_once_the_stream_has_ended()
         let (queue, _, [mut near, _far]) = direct_queue().await;
         assert!(is_written_directly(&queue, bytes));
         queue.close(Close::AtOnce);
-        assert_eq!((queue.take_lost().total(), queue.flush().is_none()), (1, true));
+        assert_eq!((queue.take_lost().counts.total(), queue.flush().is_none()), (1, true));
         assert_eq!(near.write_all(crate::http::LAST_CHUNK).await.is_ok(), is_whole);
     }
 }
