@@ -3,7 +3,7 @@
 //! Run it with `cargo run --example simulation`. To run in a simulation, the transport needs:
 //!
 //! - a [`Dial`] that connects over the simulated network,
-//! - a loop that accepts connections and passes them to `Transport::accept`,
+//! - a loop that accepts connections and passes them to `Transport::accept`, and `trusts_network` for that,
 //! - `snapshot_limits.uses_threads` set to false.
 
 use raftwire::raftpb::{Message, MessageType, Snapshot};
@@ -71,6 +71,7 @@ async fn member(id: MemberId, lines: mpsc::Sender<Line>) -> turmoil::Result {
     let mut config = TransportConfig::new(id, ClusterId(7));
     config.dial = Some(Arc::new(SimulatedDial));
     config.snapshot_limits.uses_threads = false;
+    config.trusts_network = true;
     let transport = Transport::new(config)?;
     transport.start(Arc::new(Diary(id, lines)), &Handle::current())?;
     let peers: Vec<_> = (1..=3).map(MemberId).filter(|peer| *peer != id).collect();

@@ -13,14 +13,16 @@
 //! A `Transport` connects this process to its peers, and passes each received message to your handler:
 //!
 //! ```
-//! # #[cfg(feature = "net")] mod example {
+//! # #[cfg(all(feature = "net", feature = "secret"))] mod example {
 //! use raftwire::raftpb::Message;
-//! use raftwire::transport::{MessageHandler, Transport, TransportConfig};
+//! use raftwire::transport::{MessageHandler, Secret, Transport, TransportConfig};
 //! use raftwire::{ClusterId, MemberId};
 //! use std::{error::Error, net::TcpListener, sync::Arc};
 //!
 //! async fn run(handler: Arc<impl MessageHandler<Message>>, message: Message) -> Result<(), Box<dyn Error>> {
-//!     let transport = Transport::new(TransportConfig::new(MemberId(1), ClusterId(7)))?;
+//!     let mut config = TransportConfig::new(MemberId(1), ClusterId(7));
+//!     config.secret = Some(Secret::new(std::env::var("CLUSTER_SECRET")?));
+//!     let transport = Transport::new(config)?;
 //!     transport.start(handler, &tokio::runtime::Handle::current())?;
 //!     transport.serve(TcpListener::bind("10.0.0.1:2380")?)?;
 //!     transport.add_peer(MemberId(2), &["http://10.0.0.2:2380".parse()?])?;
@@ -36,7 +38,7 @@
 //! ```toml
 //! [dependencies]
 //! # No release is on crates.io, so depend on a checkout.
-//! raftwire = { path = "../raftwire", features = ["net"] }
+//! raftwire = { path = "../raftwire", features = ["net", "secret"] }
 //! ```
 //!
 //! | feature | adds |

@@ -184,6 +184,7 @@ impl Pair {
             let mut config = TransportConfig::new(MemberId(id), ClusterId(7));
             // A probe allocates.
             (config.has_groups, config.timeouts.probe) = (true, Duration::ZERO);
+            config.trusts_network = shares_ports;
             set(&mut config);
             tcp::start(config, router.clone(), &Handle::current())
         });

@@ -67,6 +67,7 @@ async fn within_patience(what: impl Future<Output = ()>) {
 fn config(has_groups: bool, sockets: Vec<BoxSocket>) -> TransportConfig {
     let mut config = TransportConfig::new(ME, ClusterId(7));
     config.has_groups = has_groups;
+    config.trusts_network = true;
     config.pool = Pool::new(PoolConfig { block_bytes: BLOCK_BYTES, ..PoolConfig::default() });
     config.dial = Some(Arc::new(Dialer(Mutex::new(sockets))));
     config

@@ -93,7 +93,8 @@ impl Tls {
 
     /// Uses your own configurations of rustls 0.23, for example with certificates in memory or the roots of the system.
     ///
-    /// Their verifiers alone decide whom to trust. Each client that `server` admits may act as a member, unless the transport has a secret.
+    /// Their verifiers alone decide whom to trust. `server` may admit other clients than members, so it does not count as a CA:
+    /// the transport needs a secret too.
     /// The protocols for ALPN are replaced, dials resume no session, and [`config`](Self::config) names no files and no checks.
     #[must_use]
     pub fn from_rustls(

@@ -30,7 +30,7 @@
 //! | change a setting | [`TransportConfig`], with [`Timeouts`], [`QueueLimits`] and [`SnapshotLimits`] |
 //! | name an address | [`PeerUrl`], [`UrlError`] |
 //! | use the port of your server | [`Transport::share`], which returns a [`SharedListener`] |
-//! | keep strangers out | `Secret` (`secret`), and [`Cleartext`] during a move to TLS |
+//! | keep strangers out | `Secret` (`secret`) or TLS with a CA, unless you [trust the network](TransportConfig::trusts_network). [`Cleartext`] during a move to TLS |
 //! | call another member, with raft-rs | [`Transport::call`], [`Call`], [`CallError`], [`CallErrorKind`] |
 //!
 //! ## Operators and tests

@@ -34,13 +34,13 @@ macro_rules! define_host {
             }
 
             impl Host {
-                /// Starts a host with the default settings, which listens at `address`, such as `10.0.0.1:2380`. With port 0 the system chooses one.
+                /// Starts a host with the default settings, which listens at a loopback `address`, such as `127.0.0.1:2380`. With port 0 the system chooses one.
                 ///
                 /// Hosts with another `cluster` are refused.
                 ///
                 /// # Errors
                 ///
-                /// The address cannot be used, or is one like `0.0.0.0` that others cannot dial. See also [`start`](Self::start).
+                /// The address cannot be used, or is not on loopback. Other addresses need [`bind`](Self::bind) and a secret or TLS.
                 pub fn listen(
                     node: u64,
                     cluster: ClusterId,
@@ -55,6 +55,7 @@ macro_rules! define_host {
                 /// # Errors
                 ///
                 /// The address cannot be used, or a setting is invalid. An address like `0.0.0.0` needs [`HostConfig::address`].
+                /// An address beyond loopback needs a secret, TLS with a CA, or [`HostConfig::trusts_network`].
                 pub fn bind(config: HostConfig, address: impl ToSocketAddrs) -> io::Result<Self> {
                     $crate::internal::Host::bind(config, address).map(|inner| Self { inner })
                 }
@@ -63,7 +64,7 @@ macro_rules! define_host {
                 ///
                 /// To use the port of your server, pass its listener to [`share`](Transport::share) of the [`transport`](Self::transport).
                 /// For your own TLS or your own check of peers, pass each connection to [`accept`](Transport::accept), and set
-                /// [`dial`](TransportConfig::dial) for the other direction.
+                /// [`dial`](TransportConfig::dial) for the other direction. Both ways need a secret, TLS with a CA, or [`HostConfig::trusts_network`].
                 ///
                 /// # Errors
                 ///
@@ -75,7 +76,7 @@ macro_rules! define_host {
                 /// Starts a host with a listener of your own. It runs on the current tokio runtime.
                 ///
                 /// The id in `config` is the [`member_of`](crate::member_of) the node, and `urls` are the addresses at which others reach it. The
-                /// host turns `has_groups` and `is_duplex` on. It refuses connections without TLS if the settings have TLS, unless `cleartext` is `Allow`.
+                /// host turns `has_groups` and `is_duplex` on.
                 ///
                 /// # Errors
                 ///

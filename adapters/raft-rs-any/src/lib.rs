@@ -5,7 +5,7 @@
 //!
 //! ```
 //! use raft::{RawNode, storage::MemStorage};
-//! use raftwire_raft_rs_any::{ClusterId, MemberId, Network, config, declare_raft};
+//! use raftwire_raft_rs_any::{ClusterId, MemberId, Network, config, declare_raft, transport::Secret};
 //! use std::{error::Error, net::TcpListener, sync::mpsc};
 //! use tokio::runtime::Handle;
 //!
@@ -14,7 +14,8 @@
 //!
 //! fn run(mut node: RawNode<MemStorage>, runtime: &Handle) -> Result<(), Box<dyn Error>> {
 //!     let (sender, inputs) = mpsc::channel();
-//!     let config = config(MemberId(node.raft.id), ClusterId(7));
+//!     let mut config = config(MemberId(node.raft.id), ClusterId(7));
+//!     config.secret = Some(Secret::new(std::env::var("CLUSTER_SECRET")?));
 //!     let network = Network::<MyRaft>::start(config, runtime, move |it| drop(sender.send(it)))?;
 //!     network.transport().serve(TcpListener::bind("10.0.0.1:2380")?)?;
 //!     network.set_peer(2, "10.0.0.2:2380")?;
@@ -90,17 +91,14 @@ pub mod __private {
 }
 
 use raftwire::raftpb::Dialect;
+use raftwire::transport::TransportConfig;
 use raftwire::transport::internal::MemberNames;
-use raftwire::transport::{Cleartext, TransportConfig};
 
 /// Returns the default settings for a cluster in which all members use raft-rs.
-///
-/// Once you set `tls`, the transport [refuses](Cleartext::Refuse) all that lacks TLS, such as a peer with `http`.
 #[must_use]
 pub fn config(id: MemberId, cluster: ClusterId) -> TransportConfig {
     let mut config = TransportConfig::new(id, cluster);
     config.codec.dialect = Dialect::RaftRs;
-    config.cleartext = Cleartext::Refuse;
     config.is_duplex = true;
     config.names = MemberNames::new(|member| member.0.to_string());
     // raft-rs builds a refused snapshot again at each heartbeat. Many groups would take quadratic time to catch up.

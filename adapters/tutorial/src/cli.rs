@@ -17,7 +17,7 @@ pub struct Options {
     pub id: u64,
     /// Where the gRPC servers listen.
     pub addresses: Addresses,
-    /// Where raftwire listens in step 1.
+    /// Where raftwire listens in the steps 1 and 2.
     pub raft_addresses: Addresses,
     pub secret: Option<String>,
     pub file: PathBuf,
@@ -35,7 +35,7 @@ struct Arguments {
     /// The gRPC ports of the nodes 1, 2 and 3.
     #[arg(long, value_delimiter = ',', default_value = "7001,7002,7003")]
     ports: Vec<u16>,
-    /// Their ports for raftwire in step 1.
+    /// Their ports for raftwire in the steps 1 and 2.
     #[arg(long, value_delimiter = ',', default_value = "8001,8002,8003")]
     raft_ports: Vec<u16>,
     #[command(subcommand)]

@@ -78,6 +78,10 @@ pub struct NodeConfig {
     ///
     /// With it, the member only accepts TLS, and its own URLs must begin with `https`.
     pub tls: Option<Tls>,
+    /// Whether anybody who can connect may act as a member. The default is false.
+    ///
+    /// A member that listens beyond loopback needs `tls` with a CA, or this setting.
+    pub trusts_network: bool,
     /// The dialect that this member writes on the wire. The default is that of etcd 3.6.
     pub dialect: Dialect,
     /// The memory that messages are received into. By default the member has a pool of its own.
@@ -214,6 +218,7 @@ impl NodeConfig {
             wal: WalOptions::default(),
             http_handler: None,
             tls: None,
+            trusts_network: false,
             dialect: Dialect::V3_6,
             pool: Pool::new(PoolConfig::default()),
             polling: Polling::Never,

@@ -2,7 +2,9 @@
 //!
 //! tokio's timers have whole milliseconds. So this network moves the clock itself while bytes travel.
 
-use raftwire::transport::{BoxSocket, Dial, DialFuture, PeerUrl, Transport, TransportMessage};
+use raftwire::transport::{
+    BoxSocket, Dial, DialFuture, PeerUrl, Transport, TransportConfig, TransportMessage,
+};
 use std::collections::HashMap;
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -28,10 +30,10 @@ impl<M: TransportMessage> Lan<M> {
         Arc::new(Self(Mutex::default()))
     }
 
-    /// Returns the `dial` for the settings of `node`.
-    #[must_use]
-    pub fn dialer(self: &Arc<Self>, node: u64) -> Arc<dyn Dial> {
-        Arc::new(Dialer(self.clone(), node))
+    /// Makes the transport of `node` dial through this network.
+    pub fn configure(self: &Arc<Self>, node: u64, config: &mut TransportConfig) {
+        config.dial = Some(Arc::new(Dialer(self.clone(), node)));
+        config.trusts_network = true;
     }
 
     /// Passes the connections for `node` to its transport.

@@ -76,6 +76,7 @@ impl Links {
     pub fn configure(&self, config: &mut TransportConfig) {
         config.urls = vec![Self::address(config.id.0).parse().unwrap()];
         config.dial = Some(Arc::new(Dialer(self.clone(), config.id.0)));
+        config.trusts_network = true;
     }
 
     /// Passes the connections for `node` to its transport.

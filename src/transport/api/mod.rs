@@ -250,7 +250,8 @@ impl<M: TransportMessage> Transport<M> {
     ///
     /// # Errors
     ///
-    /// Fails if the transport is not running, or if the listener cannot be made non-blocking.
+    /// Fails if the transport is not running, or if the listener cannot be made non-blocking. A listener beyond loopback needs
+    /// [a secret, a CA or a trusted network](TransportConfig::trusts_network).
     pub fn serve(&self, listener: TcpListener) -> Result<(), TransportError> {
         listener.set_nonblocking(true)?;
         let (_, runtime) = self.tasks.running()?;
@@ -267,7 +268,7 @@ impl<M: TransportMessage> Transport<M> {
     /// # Errors
     ///
     /// Fails if the transport is not running, or if TLS is needed and the settings have none. See also
-    /// [`Cleartext`](crate::transport::Cleartext).
+    /// [`serve`](Self::serve) and [`Cleartext`](crate::transport::Cleartext).
     pub fn listen(&self, listener: Listener, needs_tls: bool) -> Result<(), TransportError> {
         if needs_tls && !self.config.has_tls() {
             return Err(TransportError::Config(
@@ -276,6 +277,9 @@ impl<M: TransportMessage> Transport<M> {
         }
         if !needs_tls {
             self.tasks.check_plain_listener(&self.config)?;
+        }
+        if let Some(address) = listener.outside_address()? {
+            self.config.check_access(address, needs_tls)?;
         }
         // The task must not keep the transport alive.
         let tasks = Arc::downgrade(&self.tasks);
@@ -300,12 +304,16 @@ impl<M: TransportMessage> Transport<M> {
     /// # Errors
     ///
     /// Fails if the transport is not running, or [refuses](crate::transport::Cleartext) a socket without TLS.
+    /// It also needs [a secret, a CA or a trusted network](TransportConfig::trusts_network). A CA counts only for a
+    /// `TlsStream` whose client has shown a certificate.
     pub fn accept(
         &self,
         socket: BoxSocket,
         from: Option<SocketAddr>,
     ) -> Result<(), TransportError> {
         self.tasks.check_accepted(&self.config, &socket)?;
+        let way = "the server that calls Transport::accept";
+        self.config.check_access(way, (*socket).has_peer_certificate())?;
         self.peers.detection.set_shared_port();
         self.tasks.serve(socket, from, false, false)
     }

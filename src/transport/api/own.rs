@@ -39,8 +39,8 @@ struct Buffers {
 impl Transport<Message> {
     /// Queues a message of your own type for `peer`. Never blocks.
     ///
-    /// The peer's handler gets a [`Message`], and calls [`into_own`](Message::into_own). While the stream to the peer
-    /// lasts, it gets the messages in their order. All else is as for [`send`](Self::send).
+    /// The peer's handler gets a [`Message`], and calls [`into_own`](Message::into_own). It gets the messages
+    /// in their order. All else is as for [`send`](Self::send).
     ///
     /// # Errors
     ///

@@ -42,6 +42,12 @@ pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin + 'static {
     fn has_tls(&self) -> bool {
         false
     }
+
+    /// Returns whether this is known to be TLS whose other side has shown a certificate.
+    #[doc(hidden)]
+    fn has_peer_certificate(&self) -> bool {
+        false
+    }
 }
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Socket for S {
@@ -76,14 +82,26 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Socket for S {
 
     #[cfg(feature = "tls-no-provider")]
     fn has_tls(&self) -> bool {
-        use tokio_rustls::{TlsStream, client, server};
-        fn is_around<T: 'static>(it: &dyn Any) -> bool {
-            it.is::<TlsStream<T>>()
-                || it.is::<client::TlsStream<T>>()
-                || it.is::<server::TlsStream<T>>()
-        }
-        is_around::<BoxSocket>(self) || is_around::<TcpStream>(self)
+        tls_state(self).is_some()
     }
+
+    #[cfg(feature = "tls-no-provider")]
+    fn has_peer_certificate(&self) -> bool {
+        tls_state(self).is_some_and(|it| it.peer_certificates().is_some())
+    }
+}
+
+/// Returns the state of a stream of tokio-rustls around a [`BoxSocket`] or a `TcpStream`.
+#[cfg(feature = "tls-no-provider")]
+fn tls_state(socket: &dyn Any) -> Option<&tokio_rustls::rustls::CommonState> {
+    use tokio_rustls::{TlsStream, client, rustls::CommonState, server};
+    fn around<T: 'static>(it: &dyn Any) -> Option<&CommonState> {
+        let either = it.downcast_ref::<TlsStream<T>>().map(|it| it.get_ref().1);
+        either
+            .or_else(|| Some(it.downcast_ref::<client::TlsStream<T>>()?.get_ref().1))
+            .or_else(|| Some(it.downcast_ref::<server::TlsStream<T>>()?.get_ref().1))
+    }
+    around::<BoxSocket>(socket).or_else(|| around::<TcpStream>(socket))
 }
 
 /// What a URL with `https` needs.

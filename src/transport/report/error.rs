@@ -358,6 +358,8 @@ pub enum TransportError {
     Io(io::Error),
     /// A URL, a listener or a socket does not fit the settings for TLS. See [`Cleartext`](crate::transport::Cleartext).
     Cleartext(String),
+    /// Strangers could get in. See [`trusts_network`](crate::transport::TransportConfig::trusts_network).
+    Unguarded(String),
     /// An address is neither `HOST:PORT` nor a URL.
     Address(String),
 }
@@ -372,7 +374,7 @@ impl fmt::Display for TransportError {
             Self::Started => f.write_str("the transport has already been started"),
             Self::Stopped => f.write_str("the transport was stopped"),
             Self::Io(error) => write!(f, "cannot use the listener: {error}"),
-            Self::Cleartext(text) | Self::Address(text) => f.write_str(text),
+            Self::Cleartext(text) | Self::Unguarded(text) | Self::Address(text) => f.write_str(text),
         }
     }
 }

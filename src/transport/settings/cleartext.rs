@@ -18,12 +18,12 @@ use crate::transport::{BoxSocket, PeerUrl, TransportConfig, TransportError};
 #[non_exhaustive]
 pub enum Cleartext {
     /// Uses the connection, as etcd does, and reports [`Event::Cleartext`](crate::transport::Event::Cleartext).
-    #[default]
     Warn,
     /// Sends and accepts nothing without TLS.
     ///
     /// A call that passes such a URL, listener or socket fails with [`TransportError::Cleartext`]. The transport does
     /// not dial such a URL that another member has announced.
+    #[default]
     Refuse,
     /// Uses the connection without a warning.
     ///

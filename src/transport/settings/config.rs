@@ -99,8 +99,14 @@ pub struct TransportConfig {
     /// A proxy between the members must pass on TCP, or allow `CONNECT`.
     #[cfg(feature = "secret")]
     pub secret: Option<crate::transport::Secret>,
+    /// Whether anybody who can connect may act as a member. False by default.
+    ///
+    /// A transport that listens beyond loopback, shares a port or gets sockets through
+    /// [`accept`](crate::transport::Transport::accept) needs a `secret`, `tls` with a CA, or this setting. Set it only if something
+    /// else keeps strangers out, such as a firewall or your own check of each connection.
+    pub trusts_network: bool,
     /// What happens to a connection without TLS although `tls` is set, such as one to a peer with `http`.
-    /// [`Cleartext::Warn`] by default.
+    /// [`Cleartext::Refuse`] by default.
     pub cleartext: Cleartext,
     /// Connects to peers. By default over TCP or a Unix socket, with the options in `socket`.
     pub dial: Option<Arc<dyn Dial>>,
@@ -156,7 +162,8 @@ impl TransportConfig {
             tls: None,
             #[cfg(feature = "secret")]
             secret: None,
-            cleartext: Cleartext::Warn,
+            trusts_network: false,
+            cleartext: Cleartext::Refuse,
             dial: None,
             proxies: None,
             socket: SocketOptions::default(),

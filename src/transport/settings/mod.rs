@@ -1,5 +1,6 @@
 //! The settings, and their checks.
 
+mod access;
 pub(crate) mod cleartext;
 pub(crate) mod config;
 pub(crate) mod http_handler;

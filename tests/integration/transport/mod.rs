@@ -5,6 +5,7 @@
 #![allow(clippy::cast_possible_truncation, reason = "the numbers are small")]
 
 mod accepting;
+mod access;
 mod calls;
 mod calls_wire;
 mod cleartext;

@@ -3,7 +3,7 @@
 use super::{directory, names};
 use crate::error::ErrorKind;
 use crate::wire::id::member_of;
-use raftwire::transport::{Cleartext, PeerUrl, TransportConfig};
+use raftwire::transport::{PeerUrl, TransportConfig};
 use raftwire::{ClusterId, MemberId};
 use std::fmt::Display;
 use std::net::SocketAddr;
@@ -48,7 +48,7 @@ impl HostConfig {
 
     /// Turns TLS on for all connections. A `HOST:PORT` then means `https`, and an address with `http` is refused.
     ///
-    /// Set [`ca`](raftwire::tls::TlsConfig::ca). Then only nodes with a certificate from that CA can connect.
+    /// With [`ca`](raftwire::tls::TlsConfig::ca), only nodes with a certificate from that CA can connect.
     #[cfg(feature = "tls-no-provider")]
     pub fn tls(mut self, tls: raftwire::tls::Tls) -> Self {
         self.transport.tls = Some(tls);
@@ -59,6 +59,14 @@ impl HostConfig {
     #[cfg(feature = "secret")]
     pub fn secret(mut self, secret: raftwire::transport::Secret) -> Self {
         self.transport.secret = Some(secret);
+        self
+    }
+
+    /// Lets anybody who can connect act as a node. Call it only if something else keeps strangers out, such as a firewall.
+    ///
+    /// A host that listens beyond loopback or shares a port needs a secret, TLS with a CA, or this call.
+    pub const fn trusts_network(mut self) -> Self {
+        self.transport.trusts_network = true;
         self
     }
 
@@ -110,9 +118,6 @@ impl HostConfig {
 }
 
 /// Applies the settings that all hosts have.
-pub(crate) fn adjust(config: &mut TransportConfig) {
+pub(crate) const fn adjust(config: &mut TransportConfig) {
     (config.has_groups, config.is_duplex) = (true, true);
-    if config.cleartext == Cleartext::Warn {
-        config.cleartext = Cleartext::Refuse;
-    }
 }

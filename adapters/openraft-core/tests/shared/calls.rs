@@ -55,7 +55,9 @@ async fn two_ids_are_never_the_same_member() {
 async fn a_host_without_a_port_serves_what_the_application_accepts() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     assert!(Host::unbound(settings(2)).unwrap_err().to_string().contains("HostConfig::address"));
-    let server = Host::unbound(settings(2).address(listener.local_addr().unwrap())).unwrap();
+    let server =
+        Host::unbound(settings(2).address(listener.local_addr().unwrap()).trusts_network())
+            .unwrap();
     server.answer(DIVIDE, async |(a, b)| Ok(a / b));
     let client = host(1);
     client.add_node(&2, server.url()).unwrap();
@@ -71,7 +73,10 @@ async fn a_host_without_a_port_serves_what_the_application_accepts() {
 async fn a_host_at_all_interfaces_needs_an_address() {
     let error = Host::bind(settings(1), "0.0.0.0:0").unwrap_err().to_string();
     assert!(error.contains("0.0.0.0") && error.contains("HostConfig::address"), "{error}");
-    let host = Host::bind(settings(1).address("127.0.0.1:7001"), "0.0.0.0:0").unwrap();
+    let named = settings(1).address("127.0.0.1:7001");
+    let error = Host::bind(named.clone(), "0.0.0.0:0").unwrap_err().to_string();
+    assert!(error.contains("secret") && error.contains("trusts_network"), "{error}");
+    let host = Host::bind(named.trusts_network(), "0.0.0.0:0").unwrap();
     assert_eq!(host.url().to_string(), "http://127.0.0.1:7001");
 }
 

@@ -199,7 +199,7 @@ async fn a_host_logs_its_start_and_warns_once_of_refused_calls() {
 async fn a_host_with_peers_warns_once_if_it_has_no_listener() {
     Lines::collect();
     let lan = raftwire_testkit::lan::Lan::<raftwire::raftpb::Message>::new();
-    let settings = settings(1).address("node1:1").transport(|it| it.dial = Some(lan.dialer(1)));
+    let settings = settings(1).address("node1:1").transport(|it| lan.configure(1, it));
     let hosts = [Host::unbound(settings.clone()).unwrap(), bind(settings)];
     for host in &hosts {
         host.transport().add_peer(member_of(&2), &[]).unwrap();

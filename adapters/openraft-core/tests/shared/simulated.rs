@@ -67,7 +67,7 @@ pub(crate) async fn on_lan(
     for id in 1..=count {
         let settings =
             HostConfig::new(&id, ClusterId(7)).address(Links::address(id)).transport(&change);
-        let host = Host::unbound(settings.transport(|it| it.dial = Some(lan.dialer(id)))).unwrap();
+        let host = Host::unbound(settings.transport(|it| lan.configure(id, it))).unwrap();
         lan.plug(id, host.transport());
         nodes.push(join(&host, 0, id, config.clone()).await);
     }

@@ -8,7 +8,7 @@ use raftwire_testkit::links::Links;
 use tokio::time::sleep;
 
 pub(crate) fn host(links: &Links, id: u64) -> Host {
-    let host = Host::unbound(HostConfig::new(&id, ClusterId(7)).transport(|it| {
+    let host = Host::unbound(HostConfig::new(&id, ClusterId(7)).trusts_network().transport(|it| {
         links.configure(it);
         it.snapshot_limits.uses_threads = false;
     }));

@@ -77,7 +77,7 @@ impl Port {
     }
 
     async fn switch(&self) -> Node {
-        let host = Host::unbound(settings(1).address(&self.node.addr)).unwrap();
+        let host = Host::unbound(settings(1).address(&self.node.addr).trusts_network()).unwrap();
         let node = Node::start(1, &host, 0, log()).await;
         *self.host.lock().unwrap() = Some(host);
         node

@@ -175,8 +175,10 @@ async fn groups_share_a_transport() {
 async fn a_far_follower_forwards_many_large_proposals_in_one_round_trip() {
     let lan = Lan::new();
     let [follower, leader] = [1, 2].map(|id| {
-        let host =
-            Host::<Build>::start(id, |it| (it.dial, it.urls) = (Some(lan.dialer(id)), Vec::new()));
+        let host = Host::<Build>::start(id, |it| {
+            lan.configure(id, it);
+            it.urls.clear();
+        });
         host.network.set_peer(3 - id, Links::address(3 - id)).unwrap();
         lan.plug(id, host.network.transport());
         lan.delay(id, 10_000);

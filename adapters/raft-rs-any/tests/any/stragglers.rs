@@ -30,7 +30,7 @@ impl Cluster {
             (Lan::new(), mpsc::unbounded_channel(), Vec::new());
         for (at, id) in (1..=3).enumerate() {
             let mut config = config(MemberId(id), ClusterId(7));
-            config.dial = Some(lan.dialer(id));
+            lan.configure(id, &mut config);
             change(&mut config);
             let sender = sender.clone();
             let deliver = move |input| drop(sender.send((at, input)));

@@ -84,6 +84,7 @@ pub(super) fn configure(setup: &Setup, config: &mut TransportConfig) {
     // The default pool is one for all simulated processes.
     config.pool = Pool::new(*Pool::default().config());
     config.tls.clone_from(&setup.tls);
+    config.trusts_network = true;
     config.secret = setup.scene.has_secret.then(|| Secret::new("the secret of the scene"));
 }
 

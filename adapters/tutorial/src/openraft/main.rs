@@ -76,26 +76,25 @@ async fn step_1(
     service.start(&options.raft_addresses, TcpIncoming::from(listener)).await
 }
 
-/// raftwire on the port of the service.
+/// Only hosts with the secret can connect.
 async fn step_2(
     id: u64,
     options: &Options,
     store: Store,
     listener: TcpListener,
 ) -> Result<Service> {
-    let settings = HostConfig::new(&id, ClusterId(7)).address(&options.addresses[&id]);
-    let host = Host::unbound(settings)?;
-    let incoming = host.transport().share(listener)?;
+    let settings = HostConfig::new(&id, ClusterId(7)).secret(Secret::new(options.secret()?));
+    let host = Host::bind(settings, &options.raft_addresses[&id])?;
     let network = host.network_with(GroupId(0), Serde);
     let raft = Raft::new(id, config(), network.clone(), store.clone(), store.clone()).await?;
     network.serve(&raft);
     let forwarder = network.forwarder(&raft, Serde);
 
     let service = Service::new(raft, store).with_raftwire(host, forwarder)?;
-    service.start(&options.addresses, incoming).await
+    service.start(&options.raft_addresses, TcpIncoming::from(listener)).await
 }
 
-/// Only hosts with the secret can connect. A switch ends with this version.
+/// raftwire on the port of the service. A switch ends with this version.
 async fn step_3(
     id: u64,
     options: &Options,

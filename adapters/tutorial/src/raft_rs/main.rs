@@ -69,23 +69,24 @@ fn step_1(id: u64, options: &Options, node: Node, listener: TcpListener) -> Resu
     Ok(service.start(TcpIncoming::from(listener)))
 }
 
-/// raftwire on the port of the service.
+/// Only hosts with the secret can connect.
 fn step_2(id: u64, options: &Options, node: Node, listener: TcpListener) -> Result<Service> {
-    let settings = config(MemberId(id), ClusterId(7));
+    let mut settings = config(MemberId(id), ClusterId(7));
+    settings.secret = Some(Secret::new(options.secret()?));
     let events = node.events();
     let deliver = move |input| drop(events.send(Event::Input(input)));
     let network = Network::<MyRaft>::start(settings, &Handle::current(), deliver)?;
-    let incoming = network.transport().share(listener)?;
-    for (peer, address) in &options.addresses {
+    network.transport().serve(std::net::TcpListener::bind(&options.raft_addresses[&id])?)?;
+    for (peer, address) in &options.raft_addresses {
         network.set_peer(*peer, address)?;
     }
 
     let service = Service::new(options, &node).with_raftwire(&network)?;
     node.spawn(move |messages| network.send(messages));
-    Ok(service.start(incoming))
+    Ok(service.start(TcpIncoming::from(listener)))
 }
 
-/// Only hosts with the secret can connect. A switch ends with this version.
+/// raftwire on the port of the service. A switch ends with this version.
 fn step_3(id: u64, options: &Options, node: Node, listener: TcpListener) -> Result<Service> {
     let mut settings = config(MemberId(id), ClusterId(7));
     settings.secret = Some(Secret::new(options.secret()?));

@@ -435,6 +435,7 @@ fn start_transport<S: StateMachine>(
     settings.polling = config.polling;
     settings.http_handler.clone_from(&config.http_handler);
     settings.tls.clone_from(&config.tls);
+    settings.trusts_network = config.trusts_network;
     settings.urls = config.urls().to_vec();
     settings.redial.wait_max = REDIAL_WAIT_MAX;
     adjust(&mut settings);

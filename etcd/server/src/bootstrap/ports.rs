@@ -24,7 +24,7 @@ use hyper::{Request, Response};
 use plan::{Plan, plan, resolve};
 use raftwire::raftpb::Message;
 use raftwire::tls::{Tls, TlsError};
-use raftwire::transport::{SocketOptions, Transport};
+use raftwire::transport::{Cleartext, SocketOptions, Transport};
 use raftwire_consensus::{NodeConfig, NodeError, StartOptions};
 use raftwire_storage::disk::Disk;
 use socket::{Binder, Bound};
@@ -277,6 +277,8 @@ impl Ports {
         node.tls.clone_from(&self.peer_tls);
         let PortsConfig { raft_read_timeout: read, raft_write_timeout: write, .. } = self.config;
         Server::start_with(node, options, service, disk, prepare, |transport| {
+            // As etcd does, the member admits anybody unless its flags name a CA, and it follows each URL as it is.
+            (transport.trusts_network, transport.cleartext) = (true, Cleartext::Warn);
             (transport.timeouts.read, transport.timeouts.write) = (read, write);
             // A TCP timeout below the write timeout would let the kernel end a stream too early.
             transport.socket.user_timeout = transport.socket.user_timeout.max(Some(write));

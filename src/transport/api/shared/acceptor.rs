@@ -26,7 +26,8 @@ const PAUSE_MAX: Duration = Duration::from_millis(64);
 /// A peer names raftwire in its `User-Agent`. With TLS it offers the protocol `raftwire` by ALPN, and gets a handshake with the
 /// transport's certificates. If you have your own [`Dial`](crate::transport::Dial) with TLS, offer that protocol after `http/1.1`.
 ///
-/// A transport with TLS admits peers without it only with [`Cleartext::Allow`]. Those peers show no certificate.
+/// A transport with TLS admits peers without it only with [`Cleartext::Allow`]. Those peers show no certificate,
+/// so the transport then needs a secret or a trusted network.
 #[derive(Clone)]
 pub struct Acceptor {
     config: Arc<TransportConfig>,
@@ -40,6 +41,8 @@ impl<M: TransportMessage> Transport<M> {
     /// # Errors
     ///
     /// Fails if the transport is not running, or if it has a URL with `https` and [no certificate](crate::transport::Cleartext).
+    /// Your server's own checks never see a peer's connection. So a shared port needs
+    /// [a secret, a CA or a trusted network](TransportConfig::trusts_network), also on loopback.
     pub fn acceptor(&self) -> io::Result<Acceptor> {
         self.tasks.running()?;
         #[cfg(feature = "tls-no-provider")]
@@ -51,6 +54,7 @@ impl<M: TransportMessage> Transport<M> {
         if !self.config.has_tls() {
             self.tasks.check_plain_listener(&self.config)?;
         }
+        self.config.check_access("the shared port", self.config.cleartext != Cleartext::Allow)?;
         self.peers.detection.set_shared_port();
         let transport: Weak<Tasks<M>> = Arc::downgrade(&self.tasks);
         Ok(Acceptor { config: self.config.clone(), transport })

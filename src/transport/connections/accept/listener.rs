@@ -43,6 +43,17 @@ impl Listener {
             Self::Unix(listener) => Ok((Box::new(listener.accept().await?.0), None)),
         }
     }
+
+    /// Returns the address, unless only this machine can reach it.
+    pub(crate) fn outside_address(&self) -> io::Result<Option<SocketAddr>> {
+        match self {
+            Self::Tcp(listener) => {
+                Ok(Some(listener.local_addr()?).filter(|it| !it.ip().to_canonical().is_loopback()))
+            }
+            #[cfg(unix)]
+            Self::Unix(_) => Ok(None),
+        }
+    }
 }
 
 type Accepted = (BoxSocket, Option<SocketAddr>);

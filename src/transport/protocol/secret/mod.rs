@@ -72,12 +72,17 @@ impl Secret {
         self
     }
 
-    /// Also talks to members without a secret, and so **protects nothing**.
+    /// Also talks to members without a secret.
     ///
     /// To give a running cluster its first secret, restart each member with this setting, and then again without it.
+    /// Such a secret protects nothing, so it does not replace [`trusts_network`](crate::transport::TransportConfig::trusts_network).
     pub const fn optional(mut self) -> Self {
         self.is_optional = true;
         self
+    }
+
+    pub(crate) const fn is_optional(&self) -> bool {
+        self.is_optional
     }
 
     pub(crate) fn is_empty(&self) -> bool {

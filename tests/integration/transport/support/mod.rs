@@ -79,7 +79,10 @@ pub(crate) async fn yield_once() {
 /// The default settings of a member of cluster 7.
 pub(crate) fn default_config(id: u64) -> TransportConfig {
     raftwire_testkit::deadline();
-    TransportConfig::new(MemberId(id), ClusterId(7))
+    let mut config = TransportConfig::new(MemberId(id), ClusterId(7));
+    // Most tests pass sockets in memory to `accept`.
+    config.trusts_network = true;
+    config
 }
 
 pub(crate) fn config_with(id: u64, set: impl FnOnce(&mut TransportConfig)) -> TransportConfig {
