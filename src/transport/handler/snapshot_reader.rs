@@ -62,7 +62,7 @@ impl SnapshotReader {
         self.group
     }
 
-    /// Saves the database as the file `path`, and returns its length.
+    /// Saves the database as the file `path`, and returns its length. On Unix, only its owner may read it.
     ///
     /// After an error or a crash there is no such file, or still the old one. The file and its directory are
     /// synced to disk. A crash may leave a file behind whose name ends with `.tmp`. etcd names the file
@@ -75,7 +75,10 @@ impl SnapshotReader {
         let mut temporary = path.as_os_str().to_owned();
         temporary.push(format!(".{:016x}.tmp", fastrand::u64(..)));
         let temporary = Temporary(PathBuf::from(temporary));
-        let mut file = File::create_new(&temporary.0)?;
+        let mut options = File::options();
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+        let mut file = options.write(true).create_new(true).open(&temporary.0)?;
         let mut bytes = 0;
         loop {
             let piece = self.fill_buf()?;

@@ -4,6 +4,7 @@ use super::snapshots::{body, transfer};
 use super::support::*;
 use raftwire::transport::{MessageHandler, SnapshotReader};
 use raftwire_testkit::process;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::{env, fs, io};
 
@@ -29,6 +30,17 @@ fn files(directory: &Path) -> Vec<(String, Vec<u8>)> {
         (entry.file_name().into_string().unwrap(), fs::read(entry.path()).unwrap())
     };
     fs::read_dir(directory).unwrap().map(read).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_its_owner_may_read_a_saved_snapshot() {
+    let disk = Arc::new(Disk(tempfile::tempdir().unwrap()));
+    let two = Transport::new(default_config(2)).unwrap();
+    two.start(disk.clone(), &Handle::current()).unwrap();
+    let (_network, one) = dialing(Endpoint::Member(two));
+    assert_eq!(transfer(&one, body(vec![1; 10])).await, "written");
+    let mode = fs::metadata(disk.0.path().join("db")).unwrap().permissions().mode();
+    assert_eq!(mode & 0o777, 0o600);
 }
 
 /// The test runs again in a process whose files may have 512 KiB or, with some shells, 1 MiB.

@@ -1,8 +1,8 @@
 //! Writes `index.jsonl`, which has a line for each connection that has ended.
 
-use super::{INDEX, TapError};
+use super::{INDEX, TapError, private_file};
 use serde::Serialize;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::path::Path;
@@ -30,7 +30,7 @@ impl Index {
             _ => TapError::Record { out: out.to_owned(), error },
         };
         fs::create_dir_all(out).map_err(failed)?;
-        let file = OpenOptions::new().append(true).create_new(true).open(out.join(INDEX));
+        let file = private_file().open(out.join(INDEX));
         Ok(Self { file: file.map_err(failed)?, bytes: 0, failed: false, unreachable: None })
     }
 

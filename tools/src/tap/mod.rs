@@ -195,3 +195,12 @@ fn stop_on_signal(stop: CancellationToken) -> io::Result<()> {
     });
     Ok(())
 }
+
+/// Returns the options that create a file for its owner only. A recording has the values of users.
+fn private_file() -> std::fs::OpenOptions {
+    let mut options = std::fs::OpenOptions::new();
+    options.append(true).create_new(true);
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    options
+}

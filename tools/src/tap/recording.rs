@@ -1,5 +1,6 @@
 //! Records one direction of a connection to a file. An error ends the recording, but not the connection.
 
+use super::private_file;
 use std::path::Path;
 use tokio::fs::File;
 use tokio::io::AsyncWriteExt;
@@ -16,7 +17,7 @@ pub(super) struct Recording {
 
 impl Recording {
     pub(super) async fn create(path: &Path, limit: u64) -> Self {
-        let created = File::create_new(path).await;
+        let created = tokio::fs::OpenOptions::from(private_file()).open(path).await;
         let error = created.as_ref().err().map(|error| format!("{}: {error}", path.display()));
         Self { file: created.ok(), limit, recorded_bytes: 0, error }
     }

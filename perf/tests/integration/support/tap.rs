@@ -38,6 +38,10 @@ impl Tap {
         let complaints = io::read_to_string(child.0.stderr.take().unwrap()).unwrap();
         assert_eq!(child.0.wait().unwrap().code(), Some(code), "{complaints}");
         let index = std::fs::read_to_string(out.path().join("index.jsonl")).unwrap();
+        for file in std::fs::read_dir(out.path()).unwrap().map(Result::unwrap) {
+            let mode = std::os::unix::fs::MetadataExt::mode(&file.metadata().unwrap());
+            assert_eq!(mode & 0o077, 0, "others may read {file:?}");
+        }
         (json_lines(&index), out, complaints)
     }
 }
