@@ -6,6 +6,7 @@ use std::fmt;
 use std::fs::File;
 use std::io::{self, Read, Seek};
 use std::pin::Pin;
+use std::time::SystemTime;
 use tokio::io::AsyncRead;
 
 /// The database that [`send_snapshot`](crate::transport::Transport::send_snapshot) sends after the `MsgSnap`.
@@ -20,7 +21,7 @@ pub struct SnapshotBody {
 
 pub(crate) enum Source {
     /// The kernel can send a file without copying it to this process.
-    File(File),
+    File(UnchangedFile),
     Reader(Box<dyn Read + Send>),
     Async(Pin<Box<dyn AsyncRead + Send>>),
     Later(Pin<Box<dyn Future<Output = io::Result<SnapshotBody>> + Send>>),
@@ -37,7 +38,7 @@ impl SnapshotBody {
 
     /// Sends what `reader` returns until its end, for a body whose length is not known in advance.
     ///
-    /// A reader that cannot finish must return an error. Otherwise the peer accepts an incomplete snapshot.
+    /// If the reader returns an error, the snapshot is lost and the peer discards it.
     pub fn until_end(reader: impl Read + Send + 'static) -> Self {
         Self { source: Source::Reader(Box::new(reader)), bytes: None }
     }
@@ -67,13 +68,15 @@ impl SnapshotBody {
     /// Over TCP the kernel copies it to the socket, unless the snapshot has a [rate](crate::transport::SnapshotLimits::bytes_per_second)
     /// or is sent [in parts](crate::transport::SnapshotLimits::sends_parts).
     ///
-    /// The file must not change until the snapshot has its outcome.
+    /// If the time of its last change shows that the file was written meanwhile, the snapshot is lost and the peer discards it.
     ///
     /// # Errors
     ///
-    /// Fails if the system does not tell the length or the position.
+    /// Fails if the system does not tell the length, the time or the position.
     pub fn file(mut file: File) -> io::Result<Self> {
-        let bytes = file.metadata()?.len().saturating_sub(file.stream_position()?);
+        let metadata = file.metadata()?;
+        let bytes = metadata.len().saturating_sub(file.stream_position()?);
+        let file = UnchangedFile { file, modified: metadata.modified()? };
         Ok(Self { source: Source::File(file), bytes: Some(bytes) })
     }
 }
@@ -81,5 +84,22 @@ impl SnapshotBody {
 impl fmt::Debug for SnapshotBody {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SnapshotBody").field("bytes", &self.bytes).finish_non_exhaustive()
+    }
+}
+
+/// A file that fails at its end if it was written meanwhile. The peer would get a mix of two states.
+pub(crate) struct UnchangedFile {
+    pub(crate) file: File,
+    modified: SystemTime,
+}
+
+impl Read for UnchangedFile {
+    fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
+        match self.file.read(room)? {
+            0 if self.file.metadata()?.modified()? != self.modified => {
+                Err(io::Error::other("the file has changed while it was sent: send a copy of it"))
+            }
+            len => Ok(len),
+        }
     }
 }

@@ -289,6 +289,23 @@ async fn sends_a_file_from_its_position() {
 }
 
 #[tokio::test]
+async fn the_peer_discards_a_file_that_has_changed() {
+    for sends_parts in [true, false] {
+        let (one, two, _) = connect(Fault::None, |it| it.snapshot_limits.sends_parts = sends_parts);
+        let mut file = tempfile::tempfile().unwrap();
+        file.set_len(1 << 20).unwrap();
+        file.set_modified(std::time::UNIX_EPOCH).unwrap();
+        let body = SnapshotBody::file(file.try_clone().unwrap()).unwrap();
+        io::Write::write_all(&mut file, b"new").unwrap();
+        io::Seek::rewind(&mut file).unwrap();
+        let error = send(&one, body).outcome().await.unwrap_err();
+        assert!(error.to_string().contains("the file has changed"), "{error}");
+        assert!(two.recorder.databases().iter().all(Result::is_err));
+        assert_eq!(two.recorder.messages(), []);
+    }
+}
+
+#[tokio::test]
 async fn a_snapshot_ends_when_its_peer_is_removed_or_a_member_stops() {
     for ending in ["remove", "stop the sender", "stop the receiver"] {
         let (one, two, link) = connect(Fault::None, |config| {

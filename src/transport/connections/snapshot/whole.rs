@@ -23,13 +23,12 @@ use super::pieces::Pieces;
 use super::{Pacer, Target};
 use crate::buf::WriteQueue;
 use crate::http::{CHUNK_END, LAST_CHUNK};
-use crate::transport::handler::snapshot_body::{SnapshotBody, Source};
+use crate::transport::handler::snapshot_body::{SnapshotBody, Source, UnchangedFile};
 use crate::transport::net::client::HttpClient;
 use crate::transport::net::progress::ProgressTimeout;
 use crate::transport::protocol::request::{check_post_response, snapshot_head};
 use crate::transport::{ConnectionError, PeerUrl, TransportMessage};
 use bytes::Buf;
-use std::fs::File;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::task::{Context, Poll};
@@ -110,7 +109,7 @@ pub(super) async fn send<M: TransportMessage>(
 }
 
 enum Database {
-    File(File, u64),
+    File(UnchangedFile, u64),
     Pieces(Pieces),
 }
 
@@ -162,17 +161,17 @@ impl RequestWriter<'_> {
         not(any(target_os = "linux", target_os = "android")),
         expect(unused_mut, reason = "only sendfile changes them")
     )]
-    async fn write_file(&mut self, mut file: File, mut left: u64) -> Result<(), ConnectionError> {
+    async fn write_file(&mut self, mut file: UnchangedFile, mut left: u64) -> Result<(), ConnectionError> {
         #[cfg(any(target_os = "linux", target_os = "android"))]
         if (*self.client.socket).as_tcp().is_some() {
-            let start = file.stream_position().map_err(ConnectionError::Snapshot)?;
+            let start = file.file.stream_position().map_err(ConnectionError::Snapshot)?;
             let placeholder: BoxSocket = Box::new(tokio::io::empty());
             let socket = std::mem::replace(&mut self.client.socket, placeholder);
             // Dropped when this task ends, so that the thread stops.
             let (_waiting, canceled) = oneshot::channel();
             let timeout = self.progress.timeout();
             let sending = spawn_blocking(move || {
-                let sent = send_file(&socket, &file, start..start + left, timeout, canceled);
+                let sent = send_file(&socket, &file.file, start..start + left, timeout, canceled);
                 (socket, file, sent)
             });
             let sent;
@@ -184,9 +183,9 @@ impl RequestWriter<'_> {
             })?;
             self.progress.progress();
             left -= sent;
-            file.seek(SeekFrom::Start(start + sent)).map_err(ConnectionError::Snapshot)?;
+            file.file.seek(SeekFrom::Start(start + sent)).map_err(ConnectionError::Snapshot)?;
         }
-        // If the file was too short or the peer has answered early, this notices it.
+        // If the file was too short or has changed, or the peer has answered early, this notices it.
         let pieces =
             Pieces::new(None, SnapshotBody::new(file, left), self.pacer.piece_bytes(), true);
         self.write_from(pieces, Some(left)).await.map(drop)
@@ -263,7 +262,7 @@ impl RequestWriter<'_> {
 #[cfg(any(target_os = "linux", target_os = "android"))]
 fn send_file(
     socket: &BoxSocket,
-    file: &File,
+    file: &std::fs::File,
     Range { start, end }: Range<u64>,
     timeout: Duration,
     mut canceled: oneshot::Receiver<()>,
