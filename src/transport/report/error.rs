@@ -374,7 +374,9 @@ impl fmt::Display for TransportError {
             Self::Started => f.write_str("the transport has already been started"),
             Self::Stopped => f.write_str("the transport was stopped"),
             Self::Io(error) => write!(f, "cannot use the listener: {error}"),
-            Self::Cleartext(text) | Self::Unguarded(text) | Self::Address(text) => f.write_str(text),
+            Self::Cleartext(text) | Self::Unguarded(text) | Self::Address(text) => {
+                f.write_str(text)
+            }
         }
     }
 }

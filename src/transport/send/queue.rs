@@ -269,7 +269,8 @@ impl SendQueue {
             };
             batch.start(connection.format, bytes_max);
             if let Some(flushed) = flushed {
-                batch.after = Some(After { flushed, has_limit: !class.has_requests(), timer: None });
+                batch.after =
+                    Some(After { flushed, has_limit: !class.has_requests(), timer: None });
             }
             lane.batches.push_back(batch);
             lane.started += 1;

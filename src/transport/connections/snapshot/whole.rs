@@ -161,7 +161,11 @@ impl RequestWriter<'_> {
         not(any(target_os = "linux", target_os = "android")),
         expect(unused_mut, reason = "only sendfile changes them")
     )]
-    async fn write_file(&mut self, mut file: UnchangedFile, mut left: u64) -> Result<(), ConnectionError> {
+    async fn write_file(
+        &mut self,
+        mut file: UnchangedFile,
+        mut left: u64,
+    ) -> Result<(), ConnectionError> {
         #[cfg(any(target_os = "linux", target_os = "android"))]
         if (*self.client.socket).as_tcp().is_some() {
             let start = file.file.stream_position().map_err(ConnectionError::Snapshot)?;
