@@ -297,26 +297,6 @@ impl WriteQueue {
         }
     }
 
-    /// Queues `bytes` before all others. They must not be empty.
-    #[cfg(feature = "compression")]
-    pub(crate) fn prepend(&mut self, bytes: Bytes) {
-        let written = std::mem::take(&mut self.written);
-        match self.slices.front_mut() {
-            Some(Slice::Buffered { start, .. }) => *start += written,
-            Some(Slice::Payload(payload)) => payload.advance(written),
-            None => self.open += written,
-        }
-        self.remaining += bytes.len();
-        self.slices.push_front(Slice::Payload(bytes));
-    }
-
-    /// Returns the unwritten bytes without a copy. None may be queued by reference.
-    #[cfg(feature = "compression")]
-    pub(crate) fn into_buffered(self) -> Bytes {
-        debug_assert!(self.slices.is_empty());
-        Bytes::from(self.buffer).slice(self.open + self.written..self.used)
-    }
-
     fn push(&mut self, slice: Slice, len: usize) {
         if self.open < self.used {
             self.slices.push_back(Slice::Buffered { start: self.open, end: self.used });
@@ -484,19 +464,5 @@ mod tests {
         queue.put(&[0; 2000]);
         queue.reserve(3000, 0);
         assert_eq!(queue.memory(), 5000);
-    }
-
-    #[cfg(feature = "compression")]
-    #[test]
-    fn prepends_to_the_unwritten_bytes() {
-        for (written, expected) in [(1, "!bcd"), (3, "!d")] {
-            let mut queue = WriteQueue::new();
-            queue.refer_from(1);
-            queue.put_framing(b"ab");
-            queue.put_payload(&"cd".into());
-            queue.advance(written);
-            queue.prepend("!".into());
-            assert_eq!(queue.copy_to_bytes(queue.len()), expected);
-        }
     }
 }

@@ -7,9 +7,7 @@ use super::{COMPRESSED, LEVEL, PLAIN_BYTES_MAX, PREFIX_BYTES, WINDOW_LOG, prefix
 use crate::buf::WriteQueue;
 use bytes::Buf;
 use std::io;
-use zstd_safe::{
-    CCtx, CParameter, InBuffer, OutBuffer, ResetDirective, compress_bound, get_error_name,
-};
+use zstd_safe::{CCtx, CParameter, InBuffer, OutBuffer, compress_bound, get_error_name};
 
 /// Shorter input is never compressed. A heartbeat or a response has 40 to 60 bytes.
 ///
@@ -30,11 +28,6 @@ impl Packer {
             context.set_parameter(parameter).expect("the constants are within zstd's bounds");
         }
         Self { context, backoff: Backoff::default() }
-    }
-
-    /// Starts a new zstd frame with the next pack, for a new unpacker. Keeps the back-off state.
-    pub(crate) fn begin_frame(&mut self) -> io::Result<()> {
-        self.context.reset(ResetDirective::SessionOnly).map(drop).map_err(failed)
     }
 
     /// Returns whether the next `len` bytes go into a stored pack. If not, call [`pack`](Self::pack).

@@ -156,25 +156,16 @@ fn short_batches_that_shrink_do_not_end_the_pauses() {
     assert!(tried * 100 < 4000 * 2000, "{tried}");
 }
 
-/// Checks the savings that `PLAIN_BYTES_MIN` and `REQUEST_BYTES_MIN` cite, within 10 %.
+/// Checks the savings that `PLAIN_BYTES_MIN` cites, within 10 %.
 #[test]
 fn short_input_saves_little() {
     let heartbeats = &include_bytes!("../../../../testdata/captures/leader-message.bin")[..];
-    let json = &include_bytes!("../../../../testdata/released/d55bb19/report.json")[..];
-    for (sample, has_own_frame, len, cited) in [
-        (heartbeats, false, 64, 43),
-        (heartbeats, false, 128, 96),
-        (json, true, 1 << 10, 601),
-        (json, true, 4 << 10, 3149),
-    ] {
+    for (len, cited) in [(64, 43), (128, 96)] {
         let (mut packer, mut out) = (Packer::new(), WriteQueue::new());
-        for mut piece in sample.chunks_exact(len) {
-            if has_own_frame {
-                packer.begin_frame().unwrap();
-            }
+        for mut piece in heartbeats.chunks_exact(len) {
             packer.pack(&mut piece, len, &mut out).unwrap();
         }
-        let saved = len + PREFIX_BYTES - out.len() / (sample.len() / len);
+        let saved = len + PREFIX_BYTES - out.len() / (heartbeats.len() / len);
         assert!(saved.abs_diff(cited) * 10 <= cited, "{len} bytes save {saved}, not {cited}");
     }
 }
