@@ -5,7 +5,7 @@ use std::path::Path;
 use std::{env, fs, io};
 
 /// The sources in a checkout. A package has only the first one.
-const SOURCES: [&str; 7] = [
+const SOURCES: [&str; 8] = [
     "src",
     "../count/src/allocator.rs",
     "../../src",
@@ -13,6 +13,7 @@ const SOURCES: [&str; 7] = [
     "../../adapters/openraft-09/src",
     "../../adapters/openraft-core/src",
     "../../adapters/raft-rs-any/src",
+    "../../adapters/services/src",
 ];
 
 fn main() -> io::Result<()> {

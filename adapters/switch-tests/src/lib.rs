@@ -5,14 +5,20 @@
 
 #![forbid(unsafe_code)]
 
-pub mod grpc;
+pub use raftwire_services::BoxError;
 
+use futures_util::{Stream, StreamExt};
 use raftwire::transport::{PeerStats, Transport, TransportMessage};
+use raftwire_services::grpc::{self, Json, SNAPSHOT};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::io;
 use std::path::PathBuf;
+use tokio::net::TcpStream;
+use tonic::transport::{Channel, Server};
 
-pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
+pub type Client = grpc::Client<Json>;
+pub type Routes = grpc::Routes<Json>;
 
 /// Appends a number to the list, on any node. After an error, the number may or may not be in the list.
 pub const WRITE: &str = "write";
@@ -22,13 +28,8 @@ pub const STATUS: &str = "status";
 pub const CAMPAIGN: &str = "campaign";
 /// Takes a snapshot, and drops the log up to it.
 pub const COMPACT: &str = "compact";
-/// Returns the [`Traffic`] that has arrived over the old network, by sender. The server answers this itself.
+/// Returns the [`Traffic`] that has arrived over the old network, by sender. [`serve`] adds this method.
 pub const OLD_TRAFFIC: &str = "old-traffic";
-
-/// The old network's method for entries and heartbeats.
-pub const APPEND: &str = "append";
-/// The old network's method for a snapshot or a chunk of one.
-pub const SNAPSHOT: &str = "snapshot";
 
 /// The only argument of a node, as JSON.
 #[derive(Clone, Serialize, Deserialize)]
@@ -48,13 +49,40 @@ impl Options {
     }
 
     /// Returns a client of the old network for each node.
-    pub fn clients(&self) -> Result<BTreeMap<u64, grpc::Client>, BoxError> {
-        self.addresses.iter().map(|(id, it)| Ok((*id, grpc::Client::new(self.id, it)?))).collect()
+    pub fn clients(&self) -> Result<BTreeMap<u64, Client>, BoxError> {
+        self.addresses.iter().map(|(id, it)| Ok((*id, client(self.id, it)?))).collect()
     }
 
     pub fn address(&self) -> &str {
         &self.addresses[&self.id]
     }
+}
+
+/// Returns a client that connects when it is needed. `from` is the id of the caller.
+pub fn client(from: u64, address: &str) -> Result<Client, BoxError> {
+    let channel = Channel::from_shared(format!("http://{address}"))?.connect_lazy();
+    Ok(Client::new(channel, String::new(), Some(from)))
+}
+
+pub async fn serve(
+    routes: Routes,
+    incoming: impl Stream<Item = io::Result<TcpStream>> + Send + 'static,
+) -> Result<(), BoxError> {
+    let incoming = incoming.map(|it| it.inspect(|socket| drop(socket.set_nodelay(true))));
+    let routes = routes.clone().with(OLD_TRAFFIC, &routes, old_traffic);
+    routes.serve(Server::builder(), incoming.boxed()).await
+}
+
+async fn old_traffic(routes: Routes, (): ()) -> Result<BTreeMap<u64, Traffic>, BoxError> {
+    let mut all = BTreeMap::<u64, Traffic>::new();
+    for (path, calls) in routes.calls() {
+        for (from, count) in calls {
+            let traffic = all.entry(from).or_default();
+            traffic.messages += count;
+            traffic.snapshots += if path.ends_with(SNAPSHOT) { count } else { 0 };
+        }
+    }
+    Ok(all)
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

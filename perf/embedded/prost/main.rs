@@ -31,6 +31,7 @@ use std::sync::Arc;
 
 use raftwire_count::allocator;
 use raftwire_embedded::{BUILD, Built, Kind, Network};
+use raftwire_services::Shared;
 
 use ledger::Ledger;
 use node::{Node, Outcome};
@@ -61,7 +62,7 @@ async fn start(
     kind: Kind,
     port: TcpListener,
     _url: String,
-    ledger: Ledger,
+    ledger: Shared<Ledger>,
 ) -> Outcome<Arc<dyn Node>> {
     let Kind::RaftRs(network) = kind else { return Err("this program has only raft-rs".into()) };
     Ok(Arc::new(raft_rs::start(id, network, port, ledger)?))

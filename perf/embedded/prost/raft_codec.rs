@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use prost::Message as _;
 use raft::eraftpb::{Message, MessageType};
+use raftwire_services::grpc::Coding;
 use tonic::codec::EncodeBuf;
 
-use crate::grpc::Coded;
 use crate::node::Outcome;
 
 raftwire_raft_rs_any::declare_raft!(pub(super) Build = raft, prost, unmodified);
@@ -16,12 +16,14 @@ pub(super) fn message_type(number: i32) -> Option<MessageType> {
     MessageType::from_i32(number)
 }
 
-impl Coded for Message {
-    fn put(&self, out: &mut EncodeBuf<'_>) -> Outcome<()> {
-        Ok(self.encode(out)?)
+impl Coding for Build {
+    type Message = Message;
+
+    fn put(message: &Message, out: &mut EncodeBuf<'_>) -> Outcome<()> {
+        Ok(message.encode(out)?)
     }
 
-    fn get(bytes: Bytes) -> Outcome<Self> {
-        Ok(Self::decode(bytes)?)
+    fn get(bytes: Bytes) -> Outcome<Message> {
+        Ok(Message::decode(bytes)?)
     }
 }

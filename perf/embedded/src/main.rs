@@ -23,6 +23,7 @@ use std::sync::Arc;
 
 use raftwire_count::allocator;
 use raftwire_embedded::{BUILD, Built, Kind, Network};
+use raftwire_services::Shared;
 
 use ledger::Ledger;
 use node::{Node, Outcome};
@@ -54,7 +55,7 @@ async fn start(
     kind: Kind,
     port: TcpListener,
     url: String,
-    ledger: Ledger,
+    ledger: Shared<Ledger>,
 ) -> Outcome<Arc<dyn Node>> {
     Ok(match kind {
         Kind::Openraft(network, shape) => {

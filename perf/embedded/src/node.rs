@@ -1,6 +1,5 @@
 //! What the nodes of all libraries have in common.
 
-use std::error::Error;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -11,7 +10,7 @@ use raftwire::transport::PeerStats;
 use raftwire_embedded::Load;
 use tokio::sync::mpsc::{self, UnboundedSender};
 
-pub(super) type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
+pub(super) type Outcome<T> = Result<T, raftwire_services::BoxError>;
 
 /// Each byte of a value. It is a letter, so that JSON need not escape it.
 pub(super) const VALUE_BYTE: u8 = b'v';

@@ -1,13 +1,15 @@
 //! What the nodes of both releases of openraft share. Their types differ, but have the same names and methods.
 
+use std::io;
 use std::ops::Range;
 use std::time::Duration;
 
 use raftwire::transport::TransportConfig;
 use raftwire::{ClusterId, MemberId};
+use raftwire_services::disk::Disk;
 
 use crate::node::Outcome;
-use crate::production::{TLS, peer_url};
+use crate::production::{self, TLS, peer_url};
 
 /// On a busy machine, the default timeout would cause elections.
 pub(super) const ELECTION_MS: Range<u64> = 20_000..21_000;
@@ -20,6 +22,22 @@ pub(super) fn host_settings(id: MemberId, url: &str) -> Outcome<TransportConfig>
     settings.urls = vec![peer_url(url).parse()?];
     settings.tls = TLS.get().cloned();
     Ok(settings)
+}
+
+/// An entry of a log.
+pub(super) trait Recorded: Sized {
+    /// Returns what goes to the disk in production.
+    fn record(entries: &[Self]) -> Vec<u8>;
+}
+
+impl<E: Recorded> Disk<E> for production::Disk {
+    fn encode(&self, entries: &[E]) -> Vec<u8> {
+        E::record(entries)
+    }
+
+    fn write(&self, bytes: Vec<u8>) -> impl Future<Output = io::Result<()>> + Send + 'static {
+        Self::write(self, bytes)
+    }
 }
 
 /// Defines `config` and the node `Openraft`. The module needs `commands`, `pack`, `ToLeader`, and the names of its release.

@@ -52,6 +52,7 @@ pub(super) fn peer_url(url: &str) -> String {
 type Record = (Vec<u8>, oneshot::Sender<()>);
 
 /// The thread that writes the log.
+#[derive(Clone)]
 pub(super) struct Disk(mpsc::Sender<Record>);
 
 impl Disk {

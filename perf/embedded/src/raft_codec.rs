@@ -3,9 +3,9 @@
 use bytes::{BufMut, Bytes};
 use protobuf::{Message as _, ProtobufEnum};
 use raft::eraftpb::{Message, MessageType};
+use raftwire_services::grpc::Coding;
 use tonic::codec::EncodeBuf;
 
-use crate::grpc::Coded;
 use crate::node::Outcome;
 
 raftwire_raft_rs_any::declare_raft!(pub(super) Build = raft, protobuf, unmodified);
@@ -16,19 +16,21 @@ pub(super) fn message_type(number: i32) -> Option<MessageType> {
     MessageType::from_i32(number)
 }
 
-impl Coded for Message {
-    fn put(&self, out: &mut EncodeBuf<'_>) -> Outcome<()> {
+impl Coding for Build {
+    type Message = Message;
+
+    fn put(message: &Message, out: &mut EncodeBuf<'_>) -> Outcome<()> {
         thread_local!(static BYTES: std::cell::RefCell<Vec<u8>> = const { std::cell::RefCell::new(Vec::new()) });
         // `write_to_writer` would allocate 8 KiB for each message.
         BYTES.with_borrow_mut(|bytes| {
             bytes.clear();
-            self.write_to_vec(bytes)?;
+            message.write_to_vec(bytes)?;
             out.put_slice(bytes);
             Ok(())
         })
     }
 
-    fn get(bytes: Bytes) -> Outcome<Self> {
-        Ok(Self::parse_from_carllerche_bytes(&bytes)?)
+    fn get(bytes: Bytes) -> Outcome<Message> {
+        Ok(Message::parse_from_carllerche_bytes(&bytes)?)
     }
 }

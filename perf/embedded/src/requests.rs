@@ -10,11 +10,12 @@ use std::time::Instant;
 use raftwire::transport::Driver;
 use raftwire_count::allocator::{self, Counting};
 use raftwire_embedded::{Await, Connect, Done, LEADER, Load, Start, Url, Writes};
+use raftwire_services::Shared;
 use rustix::time::{ClockId, clock_gettime};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::ledger::Ledger;
+use crate::ledger::{Ledger, reach};
 use crate::node::{Node, Outcome, take_latencies_us};
 use crate::{built, pauses, production, socket, start};
 
@@ -35,7 +36,7 @@ enum Request {
     Stop,
 }
 
-type Nodes = BTreeMap<u64, (Arc<dyn Node>, Ledger)>;
+type Nodes = BTreeMap<u64, (Arc<dyn Node>, Shared<Ledger>)>;
 
 pub(super) fn serve() -> Outcome<()> {
     allocator::resume();
@@ -58,7 +59,8 @@ fn answer(request: Request, driver: &Driver, nodes: &mut Nodes) -> Outcome<Value
         Request::Built => json!(built()),
         Request::Start(Start { id, kind, advertised, setup }) => {
             production::start(&setup)?;
-            let (listener, ledger) = (TcpListener::bind("127.0.0.1:0")?, Ledger::new(id));
+            let listener = TcpListener::bind("127.0.0.1:0")?;
+            let ledger = Shared::new(Ledger::new(id).into());
             let url = format!("http://{}", listener.local_addr()?);
             let advertised = advertised.unwrap_or_else(|| url.clone());
             let node = run_on(driver, start(id, kind, listener, advertised, ledger.clone()))?;
@@ -83,7 +85,7 @@ fn answer(request: Request, driver: &Driver, nodes: &mut Nodes) -> Outcome<Value
                 if id == LEADER {
                     node.announce_commit().await?;
                 }
-                Ok(ledger.reach(index).await)
+                Ok(reach(&ledger, index).await)
             })?)
         }
         Request::Latencies => json!({ "latencies_us": take_latencies_us() }),

@@ -14,8 +14,10 @@ use hyper_util::client::legacy;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use raftwire_embedded::Network;
 use raftwire_embedded::tuned::tuned_endpoint;
+use raftwire_services::grpc::{Format, Json, Postcard, call, reply};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
 
 use crate::grpc;
@@ -36,13 +38,11 @@ const JSON: &str = "application/json";
 
 /// Returns a value in the format of a network.
 pub(super) fn encode(network: Network, value: &impl Serialize) -> Outcome<Bytes> {
-    let is_json = network == Network::Json;
-    Ok(if is_json { serde_json::to_vec(value)? } else { postcard::to_vec(value)? }.into())
+    if network == Network::Json { Json::encode(value) } else { Postcard::encode(value) }
 }
 
 pub(super) fn decode<T: DeserializeOwned>(network: Network, bytes: &[u8]) -> Outcome<T> {
-    let is_json = network == Network::Json;
-    Ok(if is_json { serde_json::from_slice(bytes)? } else { postcard::from_bytes(bytes)? })
+    if network == Network::Json { Json::decode(bytes) } else { Postcard::decode(bytes) }
 }
 
 pub(super) enum Client {
@@ -68,7 +68,10 @@ impl Client {
 
     pub(super) async fn call(&self, request: Bytes) -> Outcome<Bytes> {
         match self {
-            Self::Tonic(channel) => grpc::call_unary(channel.clone(), request).await,
+            Self::Tonic(channel) => {
+                let path = PathAndQuery::from_static(grpc::PATH);
+                call(channel.clone(), path, tonic::Request::new(request)).await
+            }
             Self::Json(url, pool) => {
                 let request = Request::post(url).header(CONTENT_TYPE, JSON).body(request.into())?;
                 Ok(pool.request(request).await?.into_body().collect().await?.to_bytes())
@@ -84,7 +87,7 @@ where
     A: Future<Output = Outcome<Bytes>> + Send + 'static,
 {
     if network != Network::Json {
-        return grpc::serve_unary(listener, answer);
+        return grpc::serve(listener, move |call| reply(call, answer.clone()));
     }
     let service = service_fn(move |request: Request<Incoming>| {
         let answer = answer.clone();

@@ -1,11 +1,11 @@
 //! A service on openraft and tonic, before and during its switch to raftwire. The code is the same for 0.9 and 0.10.
 
-use crate::old::OldNetwork;
+use crate::old;
 use crate::service::{Service, config};
 use crate::store::{Raft, Store, Types};
 use raftwire_openraft::transport::Secret;
 use raftwire_openraft::{BoxError, ClusterId, Forwarder, GroupId, Host, HostConfig, Serde};
-use raftwire_switch_tests::{Options, WRITE};
+use raftwire_switch_tests::{Options, WRITE, serve};
 use tokio::net::TcpListener;
 use tonic::transport::server::TcpIncoming;
 
@@ -20,18 +20,20 @@ pub async fn main() -> Result<(), BoxError> {
 }
 
 async fn before(options: &Options, store: Store) -> Result<(), BoxError> {
-    let (id, old_network) = (options.id, OldNetwork(options.clients()?));
+    let (id, clients) = (options.id, options.clients()?);
+    let old_network = old::rival(move |id, _| clients[&id].clone());
     let listener = TcpListener::bind(options.address()).await?;
     let raft = Raft::new(id, config(), old_network, store.clone(), store.clone()).await?;
 
     let service = Service::start(options, raft, store, None).await?;
     let routes = service.routes().with(WRITE, &service, Service::forward_as_before);
-    routes.serve(TcpIncoming::from(listener)).await
+    serve(routes, TcpIncoming::from(listener)).await
 }
 
 /// The node keeps its store, its port and all its routes. Old nodes still call those of the old network.
 async fn during(options: &Options, store: Store, secret: &str) -> Result<(), BoxError> {
-    let (id, old_network) = (options.id, OldNetwork(options.clients()?));
+    let (id, clients) = (options.id, options.clients()?);
+    let old_network = old::rival(move |id, _| clients[&id].clone());
     let (cluster, address) = (ClusterId(options.cluster), options.address());
     let listener = TcpListener::bind(address).await?;
 
@@ -45,7 +47,7 @@ async fn during(options: &Options, store: Store, secret: &str) -> Result<(), Box
     let forwarder = network.forwarder(&raft, Serde);
 
     let service = Service::start(options, raft, store, Some(host)).await?;
-    service.routes().with(WRITE, &(service, forwarder), write).serve(incoming).await
+    serve(service.routes().with(WRITE, &(service, forwarder), write), incoming).await
 }
 
 async fn write(

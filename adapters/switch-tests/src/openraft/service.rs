@@ -1,11 +1,10 @@
 //! The part of the service that the switch does not change.
 
-use crate::old;
 use crate::store::{Raft, Store};
+use crate::{campaign, old};
 use openraft::{BasicNode, Config, SnapshotPolicy};
 use raftwire_openraft::{BoxError, Host};
-use raftwire_switch_tests::grpc::{Client, Routes};
-use raftwire_switch_tests::{CAMPAIGN, COMPACT, Options, STATUS, Status, traffic};
+use raftwire_switch_tests::{CAMPAIGN, COMPACT, Client, Options, Routes, STATUS, Status, traffic};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -52,10 +51,10 @@ impl Service {
     }
 
     pub fn routes(&self) -> Routes {
-        old::routes(&self.raft)
+        old::add_routes(Routes::default(), &self.raft)
             .with(FORWARDED, self, Self::write)
             .with(STATUS, self, Self::status)
-            .with(CAMPAIGN, &self.raft, old::campaign)
+            .with(CAMPAIGN, &self.raft, campaign)
             .with(COMPACT, self, Self::compact)
     }
 

@@ -1,7 +1,6 @@
 //! A writer for each node. No number is sent twice.
 
-use raftwire_switch_tests::WRITE;
-use raftwire_switch_tests::grpc::Client;
+use raftwire_switch_tests::{Client, WRITE};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};

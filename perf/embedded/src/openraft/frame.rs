@@ -10,13 +10,13 @@ use openraft::{BasicNode, EntryPayload, Membership, Vote};
 use prost::Message;
 use raftwire_embedded::Network;
 use raftwire_openraft_010::Payload;
+use raftwire_services::grpc::Coding;
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tonic::codec::EncodeBuf;
 
 use super::Types;
 use crate::bare::{self, Flat};
-use crate::grpc::Coded;
 use crate::node::Outcome;
 
 /// A request or its answer.
@@ -67,9 +67,11 @@ fn from_text<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Bytes>, D::Er
     Ok(Option::<String>::deserialize(input)?.map(Bytes::from))
 }
 
-impl Coded for Frame {
-    fn put(&self, out: &mut EncodeBuf<'_>) -> Outcome<()> {
-        Ok(self.encode(out)?)
+impl Coding for Frame {
+    type Message = Self;
+
+    fn put(frame: &Self, out: &mut EncodeBuf<'_>) -> Outcome<()> {
+        Ok(frame.encode(out)?)
     }
 
     fn get(bytes: Bytes) -> Outcome<Self> {

@@ -5,39 +5,33 @@
 use std::collections::BTreeMap;
 use std::future::ready;
 use std::net::TcpListener;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use bytes::Bytes;
+use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt, stream};
-use openraft::base::{BoxFuture, BoxStream};
-use openraft::errors::{RPCError, ReplicationClosed, StreamingError};
-use openraft::network::{
-    Backoff, NetAppend, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote,
-    RPCOption, stream_append_sequential,
-};
-use openraft::raft::{
-    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
-};
-use openraft::type_config::alias::{SnapshotOf, VoteOf};
-use openraft::{BasicNode, RaftNetworkFactory};
+use openraft::errors::{RPCError, Unreachable};
+use openraft::raft::AppendEntriesRequest;
 use raftwire_embedded::Network;
 use raftwire_embedded::tuned::tuned_endpoint;
+use raftwire_services::grpc::reply_with_stream;
+use raftwire_services::lock;
+use raftwire_services::openraft_010::{self as rival, Answer, Link, Opening, Request};
 use tokio::sync::mpsc::UnboundedSender;
 use tonic::transport::Channel;
 
 use super::frame::Frame;
-use super::{Command, Raft, Types, failed};
+use super::{Command, Raft, Types};
 use crate::node::{Outcome, outgoing};
 use crate::socket::Connector;
-use crate::{bare, grpc, plain, unary};
+use crate::{bare, grpc, unary};
 
 /// The nodes of this process.
 static LOCAL: Mutex<BTreeMap<u64, Raft>> = Mutex::new(BTreeMap::new());
 
 /// Offers a node to the others: on `listener`, and within this process.
 pub(super) fn serve(id: u64, network: Network, raft: Raft, listener: TcpListener) -> Outcome<()> {
-    LOCAL.lock().unwrap_or_else(PoisonError::into_inner).insert(id, raft.clone());
+    lock(&LOCAL).insert(id, raft.clone());
     if network.is_unary() {
         let answer = move |request| answer_unary(raft.clone(), network, request);
         return unary::serve(network, listener, answer);
@@ -45,7 +39,7 @@ pub(super) fn serve(id: u64, network: Network, raft: Raft, listener: TcpListener
     let answer = move |frames| stream::once(answer(raft.clone(), frames)).flatten().boxed();
     match bare::reader(network) {
         Some(read) => bare::serve(listener, read, answer),
-        None => grpc::serve(listener, answer),
+        None => grpc::serve(listener, move |call| reply_with_stream::<Frame>(call, answer.clone())),
     }
 }
 
@@ -89,16 +83,6 @@ impl unary::Client {
     }
 }
 
-impl NetAppend<Types> for unary::Client {
-    async fn append_entries(
-        &mut self,
-        request: AppendEntriesRequest<Types>,
-        _: RPCOption,
-    ) -> Result<AppendResult<Types>, RPCError<Types>> {
-        Ok(self.ask(Frame::of_append(request)).await.map_err(failed)?.result())
-    }
-}
-
 /// The connection on which a follower forwards commands to the leader, one batch at a time.
 pub(super) enum ToLeader {
     Stream(UnboundedSender<Frame>, BoxStream<'static, Frame>),
@@ -111,12 +95,7 @@ impl ToLeader {
             return Ok(Self::Unary(unary::Client::new(network, url)?));
         }
         let (sender, frames) = outgoing();
-        let answers = if network == Network::Tonic {
-            grpc::call(tuned_endpoint(url)?.connect_with_connector_lazy(Connector), frames).await
-        } else {
-            bare::call(url, plain::read, frames).await
-        };
-        Ok(Self::Stream(sender, answers?))
+        Ok(Self::Stream(sender, Streams::new(network, url)?.open(frames).await?))
     }
 
     pub(super) async fn write(&mut self, commands: Vec<Command>) -> Outcome<()> {
@@ -130,130 +109,104 @@ impl ToLeader {
     }
 }
 
-pub(super) struct Factory(pub(super) Network);
+/// Opens streams to a node. Under load, all appends are one stream.
+#[derive(Clone)]
+pub(super) enum Streams {
+    Tonic(Channel),
+    /// Each stream has a connection of its own to this URL.
+    Socket(String, bare::Read<Frame>),
+}
+
+impl Streams {
+    fn new(network: Network, url: &str) -> Outcome<Self> {
+        Ok(match bare::reader(network) {
+            Some(read) => Self::Socket(url.to_owned(), read),
+            None => Self::Tonic(tuned_endpoint(url)?.connect_with_connector_lazy(Connector)),
+        })
+    }
+
+    async fn open(
+        self,
+        frames: impl Stream<Item = Frame> + Send + 'static,
+    ) -> Outcome<BoxStream<'static, Frame>> {
+        match self {
+            Self::Tonic(channel) => grpc::open::<Frame>(channel, frames).await,
+            Self::Socket(url, read) => bare::call(&url, read, frames).await,
+        }
+    }
+}
 
 pub(super) enum Client {
-    Tonic(Channel),
+    Streams { streams: Streams, is_bare: bool },
     Unary(unary::Client),
-    /// Each call has a connection of its own to this URL. Under load, all appends are one call.
-    BareSocket(String),
-    PlainSocket(String),
     Local(Raft),
     Missing,
 }
 
-impl RaftNetworkFactory<Types> for Factory {
-    type Network = Client;
-
-    async fn new_client(&mut self, target: u64, node: &BasicNode) -> Client {
-        let client = match self.0 {
-            Network::Tonic => tuned_endpoint(&node.addr)
-                .ok()
-                .map(|it| Client::Tonic(it.connect_with_connector_lazy(Connector))),
-            Network::Json | Network::UnaryTonic => {
-                unary::Client::new(self.0, &node.addr).ok().map(Client::Unary)
-            }
-            Network::BareSocket => Some(Client::BareSocket(node.addr.clone())),
-            Network::PlainSocket => Some(Client::PlainSocket(node.addr.clone())),
-            Network::Raftwire | Network::Pipelined | Network::Postcard | Network::None => LOCAL
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .get(&target)
-                .cloned()
-                .map(Client::Local),
+impl Client {
+    pub(super) fn new(network: Network, target: u64, url: &str) -> Self {
+        let is_bare = network == Network::BareSocket;
+        let client = match network {
+            Network::None => lock(&LOCAL).get(&target).cloned().map(Self::Local),
+            _ if network.is_unary() => unary::Client::new(network, url).ok().map(Self::Unary),
+            _ => Streams::new(network, url).ok().map(|streams| Self::Streams { streams, is_bare }),
         };
-        client.unwrap_or(Client::Missing)
+        client.unwrap_or(Self::Missing)
+    }
+
+    async fn exchange(&self, request: Frame) -> Outcome<Frame> {
+        match self {
+            Self::Unary(client) => client.ask(request).await,
+            Self::Streams { streams, .. } => {
+                let mut answers = Box::pin(streams.clone().open(stream::iter([request]))).await?;
+                Ok(answers.next().await.ok_or("no answer")?)
+            }
+            Self::Local(_) | Self::Missing => Err("no such node".into()),
+        }
     }
 }
 
-type Results<'s> = BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>;
+impl Link<Types> for Client {
+    async fn ask(&mut self, request: Request<Types>) -> Outcome<Answer<Types>> {
+        if let Self::Local(raft) = self {
+            return Box::pin(rival::answer(raft, request)).await;
+        }
+        match request {
+            Request::Append(request) => {
+                let result = self.exchange(Frame::of_append(request)).await?.result();
+                Ok(Answer::Append(result.map_err(Into::into)))
+            }
+            Request::Vote(request) => {
+                Ok(Answer::Vote(self.exchange(Frame::of_vote_request(&request)).await?.ballot()))
+            }
+            _ => Err("this network sends only appends and votes".into()),
+        }
+    }
 
-impl NetStreamAppend<Types> for Client {
-    fn stream_append<'s, S>(
-        &'s mut self,
-        input: S,
-        option: RPCOption,
-    ) -> BoxFuture<'s, Result<Results<'s>, RPCError<Types>>>
+    fn stream<S>(&mut self, appends: S) -> Result<Opening<Types>, S>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
-        Box::pin(async move {
-            match self {
-                Self::Tonic(channel) => {
-                    let answers = grpc::call(channel.clone(), input.map(Frame::of_append)).await;
-                    Ok(answers.map_err(failed)?.map(|frame| Ok(frame.result())).boxed())
-                }
-                Self::Unary(client) => stream_append_sequential(client, input, option).await,
-                Self::BareSocket(url) => {
-                    // A later append without entries only has a new commit index.
-                    let needed = input.enumerate().filter_map(|(at, request)| {
-                        ready((at == 0 || !request.entries.is_empty()).then_some(request))
-                    });
-                    let answers = bare::call(url, bare::read, needed.map(Frame::of_append)).await;
-                    Ok(answers.map_err(failed)?.map(|frame| Ok(frame.result())).boxed())
-                }
-                Self::PlainSocket(url) => {
-                    let answers = bare::call(url, plain::read, input.map(Frame::of_append)).await;
-                    Ok(answers.map_err(failed)?.map(|frame| Ok(frame.result())).boxed())
-                }
-                Self::Local(raft) => {
-                    Ok(raft.stream_append(input).map(|it| it.map_err(failed)).boxed())
-                }
-                Self::Missing => Err(failed("no such node")),
+        let (streams, is_bare) = match self {
+            Self::Streams { streams, is_bare } => (streams.clone(), *is_bare),
+            Self::Local(raft) => {
+                let failed = |error| RPCError::Unreachable(Unreachable::from_string(error));
+                let results = raft.stream_append(appends).map(move |it| it.map_err(failed));
+                return Ok(Box::pin(ready(Ok(results.boxed()))));
             }
-        })
-    }
-}
-
-impl NetVote<Types> for Client {
-    async fn vote(
-        &mut self,
-        request: VoteRequest<Types>,
-        _: RPCOption,
-    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let frames = stream::iter([Frame::of_vote_request(&request)]);
-        let answers = match self {
-            Self::Tonic(channel) => grpc::call(channel.clone(), frames).await,
-            Self::Unary(client) => {
-                let answer = client.ask(Frame::of_vote_request(&request)).await;
-                return Ok(answer.map_err(failed)?.ballot());
-            }
-            Self::BareSocket(url) | Self::PlainSocket(url) => {
-                bare::call(url, plain::read, frames).await
-            }
-            Self::Local(raft) => return raft.vote(request).await.map_err(failed),
-            Self::Missing => return Err(failed("no such node")),
+            Self::Unary(_) | Self::Missing => return Err(appends),
         };
-        Ok(answers.map_err(failed)?.next().await.ok_or_else(|| failed("no answer"))?.ballot())
-    }
-}
-
-impl NetSnapshot<Types> for Client {
-    type SnapshotData = Bytes;
-
-    async fn full_snapshot(
-        &mut self,
-        _: VoteOf<Types>,
-        _: SnapshotOf<Types, Bytes>,
-        _: impl Future<Output = ReplicationClosed> + Send + 'static,
-        _: RPCOption,
-    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        Err(failed("this network sends no snapshots").into())
-    }
-}
-
-impl NetTransferLeader<Types> for Client {
-    async fn transfer_leader(
-        &mut self,
-        _: TransferLeaderRequest<Types>,
-        _: RPCOption,
-    ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        Err(failed("this network transfers no leadership"))
-    }
-}
-
-impl NetBackoff<Types> for Client {
-    fn backoff(&self) -> Option<Backoff> {
-        None
+        Ok(Box::pin(async move {
+            let answers = if is_bare {
+                // A later append without entries only has a new commit index.
+                let needed = appends.enumerate().filter_map(|(at, request)| {
+                    ready((at == 0 || !request.entries.is_empty()).then_some(request))
+                });
+                streams.open(needed.map(Frame::of_append)).await?
+            } else {
+                streams.open(appends.map(Frame::of_append)).await?
+            };
+            Ok(answers.map(|frame| Ok(frame.result())).boxed())
+        }))
     }
 }

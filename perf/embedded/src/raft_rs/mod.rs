@@ -6,7 +6,7 @@ mod calls;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::TcpListener;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -21,6 +21,8 @@ use raftwire::{ClusterId, MemberId};
 use raftwire_embedded::tuned::tuned_endpoint;
 use raftwire_embedded::{COMPACT_ENTRIES, LEADER, Load, Network};
 use raftwire_raft_rs_any::{Drives, Input, config};
+use raftwire_services::grpc::reply_with_stream;
+use raftwire_services::{Shared, lock};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::oneshot;
@@ -107,7 +109,7 @@ pub(super) fn start(
     id: u64,
     network: Network,
     listener: TcpListener,
-    ledger: Ledger,
+    ledger: Shared<Ledger>,
 ) -> Outcome<RaftRs> {
     let (work, queued) = mpsc::unbounded_channel();
     let (sender, mut ours) = (work.clone(), None);
@@ -121,10 +123,13 @@ pub(super) fn start(
                 .transport()
                 .serve(listener)?;
         }
-        Network::Tonic => grpc::serve(listener, move |messages| {
-            deliver(messages, sender.clone());
-            stream::pending().boxed()
-        })?,
+        Network::Tonic => {
+            let answer = move |messages| {
+                deliver(messages, sender.clone());
+                stream::pending().boxed()
+            };
+            grpc::serve(listener, move |call| reply_with_stream::<Build>(call, answer.clone()))?;
+        }
         Network::Json | Network::UnaryTonic => calls::serve(network, listener, sender)?,
         Network::PlainSocket | Network::BareSocket => {
             let (mut unsent, read) =
@@ -134,9 +139,7 @@ pub(super) fn start(
                 unsent.take().unwrap_or_else(|| stream::empty().boxed())
             })?;
         }
-        Network::None => {
-            drop(LOCAL.lock().unwrap_or_else(PoisonError::into_inner).insert(id, sender))
-        }
+        Network::None => drop(lock(&LOCAL).insert(id, sender)),
     }
     let config = raft::Config {
         id,
@@ -170,7 +173,7 @@ impl RaftRs {
         if let Network::Tonic = self.network {
             let (sender, messages) = outgoing();
             let channel = tuned_endpoint(url)?.connect_with_connector(Connector).await?;
-            tokio::spawn(grpc::call(channel, messages).await?.count());
+            tokio::spawn(grpc::open::<Build>(channel, messages).await?.count());
             return Ok(Box::new(move |message| drop(sender.send(message))));
         }
         if self.network.is_unary() {
@@ -187,7 +190,7 @@ impl RaftRs {
             };
             return Ok(Box::new(move |message| drop(sender.send(message))));
         }
-        let local = LOCAL.lock().unwrap_or_else(PoisonError::into_inner).get(&id).cloned();
+        let local = lock(&LOCAL).get(&id).cloned();
         let sender = local.ok_or("the node is not started")?;
         Ok(Box::new(move |message| drop(sender.send(Work::Message(message)))))
     }
@@ -234,7 +237,7 @@ struct Loop {
     ours: Option<Ours>,
     ways: Vec<Way>,
     run: Option<Run>,
-    ledger: Ledger,
+    ledger: Shared<Ledger>,
     compacted: u64,
     work: UnboundedSender<Work>,
 }
@@ -396,7 +399,7 @@ impl Loop {
     fn apply(&mut self, entries: &[Entry]) {
         // The first entry of a leader has no value.
         for entry in entries.iter().filter(|entry| !entry.data.is_empty()) {
-            self.ledger.apply(entry.index, 0, &entry.data);
+            lock(&self.ledger).record(entry.index, 0, &entry.data);
             self.run.iter_mut().for_each(|run| run.applied += 1);
         }
     }

@@ -7,7 +7,6 @@ extern crate raftwire_openraft_010 as raftwire_openraft;
 mod disk;
 #[path = "../../openraft/node.rs"]
 mod node;
-mod old;
 #[path = "../../openraft/service.rs"]
 mod service;
 #[path = "../../openraft/state.rs"]
@@ -16,6 +15,12 @@ mod state;
 #[allow(clippy::let_unit_value, reason = "the responses of this state are empty")]
 mod store;
 
-fn main() -> Result<(), raftwire_openraft::BoxError> {
+use raftwire_services::{BoxError, openraft_010 as old};
+
+fn main() -> Result<(), BoxError> {
     node::main()
+}
+
+async fn campaign(raft: store::Raft, (): ()) -> Result<(), BoxError> {
+    Ok(raft.trigger().elect(false).await?)
 }

@@ -7,7 +7,6 @@ extern crate raftwire_openraft_09 as raftwire_openraft;
 mod disk;
 #[path = "../../openraft/node.rs"]
 mod node;
-mod old;
 #[path = "../../openraft/service.rs"]
 mod service;
 #[path = "../../openraft/state.rs"]
@@ -15,6 +14,12 @@ mod state;
 #[path = "../../../../kv-09/src/store.rs"]
 mod store;
 
-fn main() -> Result<(), raftwire_openraft::BoxError> {
+use raftwire_services::{BoxError, openraft_09 as old};
+
+fn main() -> Result<(), BoxError> {
     node::main()
+}
+
+async fn campaign(raft: store::Raft, (): ()) -> Result<(), BoxError> {
+    Ok(raft.trigger().elect().await?)
 }

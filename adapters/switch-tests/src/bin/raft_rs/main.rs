@@ -1,14 +1,13 @@
 //! A node on raft-rs and tonic, with and without raftwire.
 
 mod node;
-mod old;
 mod store;
 
 use node::{Node, Request};
 use raftwire::transport::Secret;
 use raftwire_raft_rs_any::{ClusterId, MemberId, Network, config, declare_raft};
-use raftwire_switch_tests::grpc::Routes;
-use raftwire_switch_tests::{BoxError, CAMPAIGN, COMPACT, Options, STATUS, WRITE};
+use raftwire_services::raft_rs::Rival;
+use raftwire_switch_tests::{BoxError, CAMPAIGN, COMPACT, Options, Routes, STATUS, WRITE, serve};
 use std::sync::mpsc::{Sender, channel};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
@@ -22,15 +21,17 @@ async fn main() -> Result<(), BoxError> {
     let options = Options::from_arguments()?;
     let listener = TcpListener::bind(options.address()).await?;
     let (sender, requests) = channel();
-    let old = old::Network::start(&options, &sender)?;
-    let routes = old::add_routes(Routes::default(), &sender)
+    let (routes, clients, node) = (Routes::default(), options.clients()?, sender.clone());
+    let report = move |event| drop(node.send(Request::Old(event)));
+    let mut old = Rival::start(routes.clone(), move |id| clients[&id].clone(), report);
+    let routes = routes
         .with(WRITE, &sender, |node, number| ask(node, move |it| Request::Write(number, it)))
         .with(STATUS, &sender, |node, ()| ask(node, Request::Status))
         .with(CAMPAIGN, &sender, |node, ()| ask(node, Request::Campaign))
         .with(COMPACT, &sender, |node, ()| ask(node, Request::Compact));
     let Some(secret) = options.secret.clone() else {
         Node::open(&options, node::Way::Old(old))?.spawn(requests);
-        return routes.serve(TcpIncoming::from(listener)).await;
+        return serve(routes, TcpIncoming::from(listener)).await;
     };
 
     let mut config = config(MemberId(options.id), ClusterId(options.cluster));
@@ -43,7 +44,7 @@ async fn main() -> Result<(), BoxError> {
         network.set_peer(*id, address)?;
     }
     Node::open(&options, node::Way::New(network))?.spawn(requests);
-    routes.serve(incoming).await
+    serve(routes, incoming).await
 }
 
 async fn ask<A>(

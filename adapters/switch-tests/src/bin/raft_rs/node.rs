@@ -1,10 +1,12 @@
 //! The thread that owns the `RawNode`.
 
-use crate::store::{Kind, Store};
-use crate::{MyRaft, old};
+use crate::MyRaft;
+use crate::store::{Disk, Kind, Numbers};
+use raft::RawNode;
 use raft::eraftpb::{Entry, Message};
-use raft::{RawNode, SnapshotStatus, storage::MemStorage};
 use raftwire_raft_rs_any::{Input, Network};
+use raftwire_services::raft_rs::{Event, Rival, Store};
+use raftwire_services::{grpc::Json, lock};
 use raftwire_switch_tests::{BoxError, Options, Status, traffic};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -20,34 +22,29 @@ pub enum Request {
     Campaign(Sender<()>),
     Compact(Sender<()>),
     Input(Input<MyRaft>),
-    OldMessage(Message),
-    OldUnreachable(u64),
-    OldSnapshot { to: u64, has_arrived: bool },
+    Old(Event),
 }
 
 pub enum Way {
-    Old(old::Network),
+    Old(Rival<Json>),
     New(Network<MyRaft>),
 }
 
 pub struct Node {
-    raw: RawNode<MemStorage>,
-    store: Store,
+    raw: RawNode<Store<Numbers>>,
+    disk: Disk,
     way: Way,
     writers: BTreeMap<u64, Sender<()>>,
 }
 
 impl Node {
     pub fn open(options: &Options, way: Way) -> Result<Self, BoxError> {
-        let store = Store::open(options)?;
+        let disk = Disk::open(options)?;
         let config =
             raft::Config { id: options.id, max_size_per_msg: 1 << 16, ..Default::default() };
-        let raw = RawNode::new(
-            &config,
-            store.log.clone(),
-            &slog::Logger::root(slog::Discard, slog::o!()),
-        )?;
-        Ok(Self { raw, store, way, writers: BTreeMap::new() })
+        let logger = slog::Logger::root(slog::Discard, slog::o!());
+        let raw = RawNode::new(&config, disk.store.clone(), &logger)?;
+        Ok(Self { raw, disk, way, writers: BTreeMap::new() })
     }
 
     pub fn spawn(self, requests: Receiver<Request>) {
@@ -83,17 +80,11 @@ impl Node {
                 let _ = reply.send(());
             }
             Request::Compact(reply) => {
-                self.store.log.wl().compact(self.raw.raft.raft_log.applied)?;
+                self.disk.store.compact();
                 let _ = reply.send(());
             }
             Request::Input(input) => _ = input.apply(&mut self.raw),
-            Request::OldMessage(message) => _ = self.raw.step(message),
-            Request::OldUnreachable(to) => self.raw.report_unreachable(to),
-            Request::OldSnapshot { to, has_arrived } => {
-                let status =
-                    if has_arrived { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
-                self.raw.report_snapshot(to, status);
-            }
+            Request::Old(event) => event.apply(&mut self.raw),
         }
         Ok(())
     }
@@ -102,7 +93,7 @@ impl Node {
         Status {
             term: self.raw.raft.term,
             leader: Some(self.raw.raft.leader_id).filter(|id| *id != raft::INVALID_ID),
-            numbers: self.store.numbers.iter().map(|(_, number)| *number).collect(),
+            numbers: lock(&self.disk.store.state).0.iter().map(|(_, number)| *number).collect(),
             raftwire: match &self.way {
                 Way::Old(_) => BTreeMap::new(),
                 Way::New(network) => traffic(network.transport()),
@@ -112,33 +103,37 @@ impl Node {
 
     fn handle_ready(&mut self) -> Result<(), BoxError> {
         let mut ready = self.raw.ready();
-        self.send(ready.take_messages())?;
+        self.send(ready.take_messages());
         if !ready.snapshot().is_empty() {
-            self.store.save(Kind::Snapshot, ready.snapshot())?;
+            self.disk.save(Kind::Snapshot, ready.snapshot())?;
         }
-        ready.entries().iter().try_for_each(|entry| self.store.save(Kind::Entry, entry))?;
+        ready.entries().iter().try_for_each(|entry| self.disk.save(Kind::Entry, entry))?;
         if let Some(state) = ready.hs() {
-            self.store.save(Kind::HardState, state)?;
+            self.disk.save(Kind::HardState, state)?;
         }
         // A forwarded write may be lost with its leader. Its client need not wait for a timeout.
         if ready.ss().is_some() {
             self.writers.clear();
         }
         self.apply(ready.committed_entries())?;
-        self.send(ready.take_persisted_messages())?;
+        self.send(ready.take_persisted_messages());
         let mut light = self.raw.advance(ready);
         if light.commit_index().is_some() {
-            self.store.save(Kind::HardState, &self.raw.raft.hard_state())?;
+            self.disk.save(Kind::HardState, &self.raw.raft.hard_state())?;
         }
         self.apply(light.committed_entries())?;
         self.raw.advance_apply();
-        self.send(light.take_messages())
+        self.send(light.take_messages());
+        Ok(())
     }
 
     fn apply(&mut self, entries: &[Entry]) -> Result<(), BoxError> {
+        if let Some(last) = entries.last() {
+            self.disk.store.log().applied = last.index;
+        }
         for entry in entries.iter().filter(|entry| !entry.data.is_empty()) {
             let number = u64::from_be_bytes(entry.data[..].try_into()?);
-            self.store.numbers.push((entry.index, number));
+            lock(&self.disk.store.state).0.push((entry.index, number));
             if let Some(writer) = self.writers.remove(&number) {
                 let _ = writer.send(());
             }
@@ -146,14 +141,10 @@ impl Node {
         Ok(())
     }
 
-    fn send(&self, mut messages: Vec<Message>) -> Result<(), BoxError> {
-        for snapshot in messages.iter_mut().filter_map(|message| message.snapshot.as_mut()) {
-            self.store.fill(snapshot)?;
-        }
-        match &self.way {
+    fn send(&mut self, messages: Vec<Message>) {
+        match &mut self.way {
             Way::Old(network) => messages.into_iter().for_each(|message| network.send(message)),
             Way::New(network) => network.send_from(&self.raw, messages),
         }
-        Ok(())
     }
 }

@@ -1,10 +1,9 @@
-//! A log in memory, and a file that has each change of it as a line.
+//! The state, and a file that has each change of the log as a line.
 //!
 //! The file survives the end of the process. It has no fsync, because the tests do not stop the machine.
 
 use protobuf::Message;
-use raft::eraftpb::{Entry, Snapshot};
-use raft::storage::MemStorage;
+use raftwire_services::{State, raft_rs::Store};
 use raftwire_switch_tests::{BoxError, Options};
 use serde::{Deserialize, Serialize};
 use std::fs::File;
@@ -17,14 +16,26 @@ pub enum Kind {
     HardState,
 }
 
-pub struct Store {
-    pub log: MemStorage,
-    /// The applied numbers, each after the index of its entry.
-    pub numbers: Vec<(u64, u64)>,
+/// The applied numbers, each after the index of its entry.
+#[derive(Clone, Default)]
+pub struct Numbers(pub Vec<(u64, u64)>);
+
+impl State for Numbers {
+    fn to_snapshot(&self) -> Vec<u8> {
+        serde_json::to_vec(&self.0).expect("JSON carries numbers")
+    }
+
+    fn restore(&mut self, snapshot: &[u8]) {
+        self.0 = serde_json::from_slice(snapshot).expect("a whole snapshot");
+    }
+}
+
+pub struct Disk {
+    pub store: Store<Numbers>,
     file: File,
 }
 
-impl Store {
+impl Disk {
     /// Restores the log and its last snapshot. raft-rs then hands out the committed entries again.
     pub fn open(options: &Options) -> Result<Self, BoxError> {
         let mut file =
@@ -34,12 +45,12 @@ impl Store {
         // SIGKILL may have cut the last line.
         text.truncate(text.rfind('\n').map_or(0, |at| at + 1));
         file.set_len(text.len() as u64)?;
-        let log = MemStorage::new_with_conf_state((options.addresses.keys().copied(), []));
-        let mut store = Self { log, numbers: Vec::new(), file };
+        let disk = Self { store: Store::new(Numbers::default()), file };
+        disk.store.log().members = (options.addresses.keys().copied(), []).into();
         for line in text.lines() {
-            store.change(serde_json::from_str(line)?)?;
+            disk.change(serde_json::from_str(line)?)?;
         }
-        Ok(store)
+        Ok(disk)
     }
 
     pub fn save(&mut self, kind: Kind, value: &impl Message) -> Result<(), BoxError> {
@@ -48,23 +59,11 @@ impl Store {
         self.change(record)
     }
 
-    /// `MemStorage` leaves the data of its snapshots empty.
-    pub fn fill(&self, snapshot: &mut Snapshot) -> Result<(), BoxError> {
-        let count =
-            self.numbers.partition_point(|(index, _)| *index <= snapshot.get_metadata().index);
-        snapshot.data = serde_json::to_vec(&self.numbers[..count])?.into();
-        Ok(())
-    }
-
-    fn change(&mut self, (kind, bytes): (Kind, Vec<u8>)) -> Result<(), BoxError> {
+    fn change(&self, (kind, bytes): (Kind, Vec<u8>)) -> Result<(), BoxError> {
         match kind {
-            Kind::Snapshot => {
-                let snapshot = Snapshot::parse_from_bytes(&bytes)?;
-                self.numbers = serde_json::from_slice(&snapshot.data)?;
-                self.log.wl().apply_snapshot(snapshot)?;
-            }
-            Kind::Entry => self.log.wl().append(&[Entry::parse_from_bytes(&bytes)?])?,
-            Kind::HardState => self.log.wl().set_hardstate(Message::parse_from_bytes(&bytes)?),
+            Kind::Snapshot => self.store.install(&Message::parse_from_bytes(&bytes)?),
+            Kind::Entry => self.store.append(Message::parse_from_bytes(&bytes)?),
+            Kind::HardState => self.store.log().hard_state = Message::parse_from_bytes(&bytes)?,
         }
         Ok(())
     }
