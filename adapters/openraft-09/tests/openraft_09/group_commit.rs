@@ -4,70 +4,17 @@ use crate::shared::batches::PACKING;
 use crate::shared::cluster::{MINUTE, Node, WAIT, put};
 use crate::shared::simulated::{MS, distant, host};
 use crate::store::{Command, Store};
-use crate::{Log, Raft, Types};
-use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{Config, Entry, LogId, LogState, RaftLogReader, StorageError, Vote};
+use crate::{Log, Raft};
+use openraft::Config;
 use raftwire::transport::{QueueLimits, StreamKind};
 use raftwire_openraft_09::{ErrorKind, GroupId, Packing, Serde, member_of};
+use raftwire_services::disk::Syncer;
+use raftwire_services::openraft::Synced;
 use raftwire_testkit::links::Links;
-use std::fmt::Debug;
-use std::ops::RangeBounds;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
-
-type Stored<T> = Result<T, StorageError<u64>>;
-
-/// A log in which each append takes a fixed time, like a sync.
-struct Synced(Log, Duration);
-
-impl RaftLogReader<Types> for Synced {
-    async fn try_get_log_entries<R>(&mut self, range: R) -> Stored<Vec<Entry<Types>>>
-    where
-        R: RangeBounds<u64> + Clone + Debug + Send,
-    {
-        self.0.try_get_log_entries(range).await
-    }
-}
-
-impl RaftLogStorage<Types> for Synced {
-    type LogReader = Log;
-
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<Types>) -> Stored<()>
-    where
-        I: IntoIterator<Item = Entry<Types>, IntoIter: Send> + Send,
-    {
-        if !self.1.is_zero() {
-            sleep(self.1).await;
-        }
-        self.0.append(entries, callback).await
-    }
-
-    async fn get_log_state(&mut self) -> Stored<LogState<Types>> {
-        self.0.get_log_state().await
-    }
-
-    async fn get_log_reader(&mut self) -> Log {
-        self.0.clone()
-    }
-
-    async fn save_vote(&mut self, vote: &Vote<u64>) -> Stored<()> {
-        self.0.save_vote(vote).await
-    }
-
-    async fn read_vote(&mut self) -> Stored<Option<Vote<u64>>> {
-        self.0.read_vote().await
-    }
-
-    async fn truncate(&mut self, first: LogId<u64>) -> Stored<()> {
-        self.0.truncate(first).await
-    }
-
-    async fn purge(&mut self, last: LogId<u64>) -> Stored<()> {
-        self.0.purge(last).await
-    }
-}
 
 /// Starts three nodes that hold an election only when they are told to. The first one leads.
 async fn three(links: &Links, sync: Duration, is_packed: bool) -> Vec<Node> {
@@ -83,8 +30,8 @@ async fn three(links: &Links, sync: Duration, is_packed: bool) -> Vec<Node> {
         let host = host(links, id, QueueLimits::default());
         let network = host.network_with(GroupId(0), Serde);
         let (log, store, config) = (Log::new(), Store::default(), Arc::new(config.clone()));
-        let raft = Raft::new(id, config, network.clone(), Synced(log.clone(), sync), store.clone());
-        let raft = raft.await.unwrap();
+        let synced = Synced(log.clone(), Some(Syncer::new(move || sync)));
+        let raft = Raft::new(id, config, network.clone(), synced, store.clone()).await.unwrap();
         network.serve(&raft);
         let forwarder = network.forwarder(&raft, Serde).with_timeout(10 * MINUTE);
         forwarder.set_packing(is_packed.then_some(PACKING));
