@@ -5,7 +5,6 @@ mod openraft;
 mod port;
 mod raft_rs;
 mod state;
-mod sync;
 
 pub(crate) use port::tls;
 pub(crate) use state::{Command, Filler, SENT_SNAPSHOTS, SNAPSHOTS, Shared};
@@ -14,12 +13,11 @@ use crate::net::{self, Ip, PORT, Pid};
 use crate::scene::{Raft, Scene};
 use futures_util::future::BoxFuture;
 use raftwire::tls::Tls;
+use raftwire_services::BoxError;
+use raftwire_services::disk::Syncer;
 use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
-use sync::Syncer;
-
-type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The data of one group, which outlives a process. A new process works on a copy.
 pub(crate) type Disk = Box<dyn Any>;

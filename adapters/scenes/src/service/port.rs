@@ -1,6 +1,6 @@
 //! Connects a process to the simulated network: its dialer and its listener.
 
-use super::grpc::Routes;
+use super::grpc::{Routes, serve};
 use super::{Setup, name_of};
 use crate::net::{self, Ip, Pid};
 use raftwire::buf::Pool;
@@ -94,7 +94,7 @@ pub(super) fn listen<M: TransportMessage>(
     transport: Option<Transport<M>>,
     routes: Routes,
 ) {
-    let (ip, tls, tonic) = (setup.ip, setup.tls.clone(), setup.has_tonic.then(|| routes.serve()));
+    let (ip, tls, tonic) = (setup.ip, setup.tls.clone(), setup.has_tonic.then(|| serve(routes)));
     let serve = async move |socket: net::Socket, from: SocketAddr| {
         let is_for_tonic =
             transport.is_none() || tonic.is_some() && socket.peek().await? == b"PRI ";

@@ -1,12 +1,13 @@
 //! The commands and the state machine, which all rafts share.
 
 use bytes::Bytes;
+use raftwire_services::lock;
 use serde::de::{self, Deserializer, Visitor};
 use serde::{Deserialize, Serialize, Serializer};
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
+use std::sync::{LazyLock, MutexGuard};
 
 /// Appends its number to the list.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -75,13 +76,32 @@ pub(crate) struct State {
     pub(crate) learners: BTreeSet<u64>,
     /// A change of the voters is half done.
     pub(crate) is_joint: bool,
+    /// The bytes that a snapshot has beyond the fields above.
+    #[serde(skip)]
+    padding: usize,
 }
 
 impl State {
+    pub(super) fn new(padding: usize) -> Self {
+        Self { padding, ..Self::default() }
+    }
+
     /// Returns the response.
-    pub(super) fn apply(&mut self, command: Command) -> Filler {
+    pub(super) fn run(&mut self, command: Command) -> Filler {
         self.numbers.push(command.number);
         Filler(command.answer_bytes)
+    }
+}
+
+impl raftwire_services::State for State {
+    fn to_snapshot(&self) -> Vec<u8> {
+        postcard::to_vec(&(self, Filler(self.padding))).expect("postcard carries all values")
+    }
+
+    fn restore(&mut self, snapshot: &[u8]) {
+        let (state, Filler(padding)) = postcard::from_bytes(snapshot).expect("a whole snapshot");
+        *self = Self { padding, ..state };
+        SNAPSHOTS.set(SNAPSHOTS.get() + 1);
     }
 }
 
@@ -94,33 +114,10 @@ thread_local! {
 
 /// A state that the scene can look at.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Shared(Arc<Mutex<State>>);
+pub(crate) struct Shared(pub(super) raftwire_services::Shared<State>);
 
 impl Shared {
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
         lock(&self.0)
     }
-
-    pub(super) fn copy(&self) -> Self {
-        Self(Arc::new(Mutex::new(self.lock().clone())))
-    }
-
-    pub(super) fn to_snapshot(&self, padding: usize) -> Vec<u8> {
-        encode(&(&*self.lock(), Filler(padding)))
-    }
-
-    pub(super) fn restore(&self, snapshot: &[u8]) {
-        let (state, _): (_, Filler) = postcard::from_bytes(snapshot).expect("a whole snapshot");
-        *self.lock() = state;
-        SNAPSHOTS.set(SNAPSHOTS.get() + 1);
-    }
-}
-
-pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_vec(value).expect("postcard carries all values")
-}
-
-/// A panic is a finding already, so it need not poison anything.
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }

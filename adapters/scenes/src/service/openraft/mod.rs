@@ -1,4 +1,4 @@
-//! The service on openraft. Each release has its types, store and tonic network, and includes `node.rs`.
+//! The service on openraft. Each release has its types and its way to apply an entry, and includes `node.rs`.
 
 #![allow(clippy::duplicate_mod, reason = "the same code uses the types of each release")]
 

@@ -3,74 +3,34 @@
 use super::adapter::{ClusterId, Forwarder, GroupId, Host, HostConfig, Serde};
 use super::openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 use super::openraft::{BasicNode, ChangeMembers, Config, RaftLogReader};
-use super::{
-    Log, Meta, Raft, Types, add_routes, empty_log, is_in_no_log, leader_and_term, network,
-};
-use crate::service::grpc::{Channels, Routes, is_unsent};
-use crate::service::state::lock;
-use crate::service::sync::Syncer;
+use super::release::{add_routes, rival};
+use super::{Log, Raft, Store, Types, empty_log, is_in_no_log, leader_and_term, link, network};
+use crate::service::grpc::{Channels, Routes, prefix};
+use crate::service::state::State;
 use crate::service::{
     BoxError, Change, Command, Disk, Filler, Replica, Setup, Shared, address_of, port,
 };
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, TryFutureExt};
+use raftwire_services::grpc::is_unsent;
+use raftwire_services::openraft::Synced;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
 /// How long a write on tonic waits before it looks for the leader again.
 const RETRY_TIME: Duration = Duration::from_millis(20);
 
-/// The state machine. It is on the disk, like the log.
-#[derive(Clone, Default)]
-pub(super) struct Store {
-    pub(super) state: Shared,
-    pub(super) applied: Arc<Mutex<Meta>>,
-    /// The last snapshot, without its padding.
-    snapshot: Arc<Mutex<Option<(Meta, Shared)>>>,
-    padding: usize,
-    install_time: Duration,
-}
-
-impl Store {
-    pub(super) fn take_snapshot(&self) {
-        *lock(&self.snapshot) = Some((lock(&self.applied).clone(), self.state.copy()));
-    }
-
-    pub(super) fn last_snapshot(&self) -> Option<(Meta, Vec<u8>)> {
-        lock(&self.snapshot).clone().map(|(meta, state)| (meta, state.to_snapshot(self.padding)))
-    }
-
-    pub(super) async fn install(&self, meta: &Meta, data: &[u8]) {
-        sleep(self.install_time).await;
-        self.state.restore(data);
-        *lock(&self.applied) = meta.clone();
-        self.take_snapshot();
-    }
-}
-
-/// A log whose writes take the time of a sync.
-#[derive(Clone)]
-pub(super) struct SlowLog(pub(super) Log, pub(super) Syncer);
-
-/// The network on tonic, as a factory and as the client of one node.
-#[derive(Clone)]
-pub(super) struct Plain {
-    pub(super) channels: Channels,
-    /// The node and the group.
-    pub(super) to: (u64, u64),
-    #[allow(dead_code, reason = "only 0.10 has slow readers")]
-    pub(super) read_time: Duration,
-}
-
 #[derive(Clone)]
 struct Node {
     id: u64,
+    group: u64,
     raft: Raft,
     log: Log,
     store: Store,
-    plain: Plain,
+    state: Shared,
+    channels: Channels,
     forwarder: Option<Forwarder<Types>>,
 }
 
@@ -82,23 +42,26 @@ pub(crate) async fn start(setup: Setup, disks: &[Disk]) -> Result<Vec<Box<dyn Re
     let (channels, routes) = (Channels::new(&setup), Routes::default());
     let (mut disks, mut replicas) = (disks.iter(), Vec::<Box<dyn Replica>>::new());
     for group in 0..scene.groups {
-        let (log, mut store) = match disks.next().and_then(|disk| disk.downcast_ref()) {
-            Some(disk) => copy(disk).await?,
-            None => (empty_log(), Store::default()),
+        let (log, store) = match disks.next().and_then(|it| it.downcast_ref::<(Log, Store)>()) {
+            Some((log, store)) => (copy(log.clone()).await?, store.after_restart()),
+            None => {
+                let state = Arc::new(State::new(scene.state_bytes).into());
+                (empty_log(), Store::new(state, Duration::from_millis(scene.install_ms)))
+            }
         };
-        store.padding = scene.state_bytes;
-        store.install_time = Duration::from_millis(scene.install_ms);
-        let read_time = Duration::from_millis(scene.read_ms);
-        let plain = Plain { channels: channels.clone(), to: (id, group), read_time };
+        let (read_time, clients) = (Duration::from_millis(scene.read_ms), channels.clone());
+        let plain = rival(move |node, _| link(clients.client(node, group), read_time));
         let network = host.as_ref().map(|host| network(host, GroupId(group), read_time));
-        let (config, parts) =
-            (Arc::new(Config::default()), (SlowLog(log.clone(), setup.syncer()), store.clone()));
+        let (config, parts) = (
+            Arc::new(Config::default()),
+            (Synced(log.clone(), Some(setup.syncer())), store.clone()),
+        );
         let raft = match &network {
             Some(new) if setup.has_tonic => {
-                Raft::new(id, config, new.with_old(plain.clone()), parts.0, parts.1).await?
+                Raft::new(id, config, new.with_old(plain), parts.0, parts.1).await?
             }
             Some(new) => Raft::new(id, config, new.clone(), parts.0, parts.1).await?,
-            None => Raft::new(id, config, plain.clone(), parts.0, parts.1).await?,
+            None => Raft::new(id, config, plain, parts.0, parts.1).await?,
         };
         let forwarder = network.map(|network| {
             network.serve(&raft);
@@ -108,17 +71,18 @@ pub(crate) async fn start(setup: Setup, disks: &[Disk]) -> Result<Vec<Box<dyn Re
             let members = (1..=scene.nodes).map(|id| (id, BasicNode::new(address_of(id))));
             raft.initialize(BTreeMap::from_iter(members)).await?;
         }
-        add_routes(&routes, (id, group), &raft);
-        let node = Node { id, raft, log, store, plain, forwarder };
-        routes.add((id, group), "write", &node, Node::write_if_leader);
+        let routes = add_routes(routes.under(prefix(id, group)), &raft);
+        let (state, channels) = (Shared(store.0.clone()), channels.clone());
+        let node = Node { id, group, raft, log, store, state, channels, forwarder };
+        routes.with("write", &node, Node::write_if_leader);
         replicas.push(Box::new(node));
     }
     port::listen(&setup, host.map(|host| host.transport().clone()), routes);
     Ok(replicas)
 }
 
-async fn copy((log, store): &(Log, Store)) -> Result<(Log, Store), BoxError> {
-    let (mut old, mut new) = (log.clone(), empty_log());
+async fn copy(mut old: Log) -> Result<Log, BoxError> {
+    let mut new = empty_log();
     if let Some(vote) = old.read_vote().await? {
         new.save_vote(&vote).await?;
     }
@@ -126,10 +90,7 @@ async fn copy((log, store): &(Log, Store)) -> Result<(Log, Store), BoxError> {
         new.purge(last).await?;
     }
     new.blocking_append(old.try_get_log_entries(..).await?).await?;
-    let copy = Store { state: store.state.copy(), ..Store::default() };
-    lock(&copy.applied).clone_from(&lock(&store.applied));
-    lock(&copy.snapshot).clone_from(&lock(&store.snapshot));
-    Ok((new, copy))
+    Ok(new)
 }
 
 impl Node {
@@ -154,7 +115,7 @@ impl Node {
             None => Ok(None),
             Some(leader) if leader == self.id => self.clone().write_if_leader(command).await,
             Some(leader) => {
-                match self.plain.channels.call((leader, self.plain.to.1), "write", &command).await {
+                match self.channels.client(leader, self.group).call("write", &command).await {
                     Err(error) if is_unsent(&*error) => Ok(None),
                     written => written,
                 }
@@ -186,7 +147,7 @@ impl Replica for Node {
                 ChangeMembers::AddNodes([(id, BasicNode::new(address_of(id)))].into())
             }
             Change::Promote(id) => ChangeMembers::AddVoterIds(one(id)),
-            Change::Remove(id) if self.store.state.lock().learners.contains(&id) => {
+            Change::Remove(id) if self.state.lock().learners.contains(&id) => {
                 ChangeMembers::RemoveNodes(one(id))
             }
             Change::Remove(id) => ChangeMembers::RemoveVoters(one(id)),
@@ -214,7 +175,7 @@ impl Replica for Node {
     }
 
     fn state(&self) -> &Shared {
-        &self.store.state
+        &self.state
     }
 
     fn disk(&self) -> Disk {

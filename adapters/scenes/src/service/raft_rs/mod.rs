@@ -1,20 +1,19 @@
 //! The service on raft-rs, with the default `Config`.
 
 mod node;
-mod plain;
-mod store;
 
-use super::grpc::{Channels, Routes};
+use super::grpc::{Channels, Routes, prefix};
+use super::state::State;
 use super::{BoxError, Change, Command, Disk, Replica, Setup, Shared, address_of, port};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use node::{Node, Request, Requests, Role, Way};
-use plain::Plain;
+use node::{Node, Request, Requests, Role, Store, Way, members};
 use raftwire::transport::{GroupRouter, Transport};
 use raftwire_raft_rs_any::{ClusterId, GroupId, MemberId, Network, config, declare_raft};
+use raftwire_services::lock;
+use raftwire_services::raft_rs::Rival;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use store::Store;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
@@ -23,6 +22,7 @@ declare_raft!(RaftRs = raft, protobuf, unmodified);
 struct Group {
     requests: Requests,
     store: Store,
+    state: Shared,
     role: Arc<Role>,
 }
 
@@ -44,11 +44,16 @@ pub(super) fn start(setup: &Setup, disks: &[Disk]) -> Result<Vec<Box<dyn Replica
     let mut nodes = Vec::new();
     for group in 0..scene.groups {
         let store = match disks.next().and_then(|disk| disk.downcast_ref()) {
-            Some(store) => Store::copy(store),
-            None => Store::new(setup.is_founder.then_some(scene.nodes), scene.state_bytes),
+            Some(store) => Store::after_restart(store),
+            None => first_store(setup),
         };
         let (requests, inbox) = mpsc::unbounded_channel();
-        let plain = Plain::new(channels.clone(), &routes, (id, group), requests.clone());
+        let (clients, node) = (channels.clone(), requests.clone());
+        let mut plain = Rival::start(
+            routes.under(prefix(id, group)),
+            move |to| clients.client(to, group),
+            move |event| drop(node.send(Request::Tonic(event))),
+        );
         let way = match &transport {
             None => Way::Tonic(plain),
             Some(transport) => {
@@ -63,15 +68,26 @@ pub(super) fn start(setup: &Setup, disks: &[Disk]) -> Result<Vec<Box<dyn Replica
             }
         };
         let role = Arc::<Role>::default();
-        states.push(store.state.clone());
+        let state = Shared(store.state.clone());
+        states.push(state.clone());
         nodes.push((Node::new(setup, group, store.clone(), way, role.clone())?, inbox));
-        replicas.push(Box::new(Group { requests, store, role }));
+        replicas.push(Box::new(Group { requests, store, state, role }));
     }
     for (node, inbox) in nodes {
         tokio::spawn(node.run(inbox, states.clone()));
     }
     port::listen(setup, transport, routes);
     Ok(replicas)
+}
+
+/// The first voters begin with a snapshot, so a node that joins gets one too.
+fn first_store(setup: &Setup) -> Store {
+    let store = Store::new(State::new(setup.scene.state_bytes));
+    if setup.is_founder {
+        lock(&store.state).voters = (1..=setup.scene.nodes).collect();
+        store.log().begin_after(1, 1, members(&lock(&store.state)));
+    }
+    store
 }
 
 impl Group {
@@ -104,7 +120,7 @@ impl Replica for Group {
     }
 
     fn state(&self) -> &Shared {
-        &self.store.state
+        &self.state
     }
 
     fn disk(&self) -> Disk {

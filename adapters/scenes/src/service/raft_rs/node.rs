@@ -1,15 +1,15 @@
 //! The task that owns a `RawNode`.
 
 use super::RaftRs;
-use super::plain::Plain;
-use super::store::Store;
-use crate::service::sync::Syncer;
-use crate::service::{BoxError, Change, Command, Setup, Shared, address_of};
+use crate::service::state::State;
+use crate::service::{BoxError, Change, Command, Filler, Setup, Shared, address_of};
 use crate::trace::trace;
 use protobuf::Message as _;
-use raft::eraftpb::{ConfChange, ConfChangeType, Entry, EntryType, Message};
-use raft::{RawNode, SnapshotStatus, StateRole};
+use raft::eraftpb::{ConfChange, ConfChangeType, ConfState, Entry, EntryType, Message};
+use raft::{RawNode, StateRole};
 use raftwire_raft_rs_any::{Input, MemberId, Network};
+use raftwire_services::raft_rs::{self, Event, Rival};
+use raftwire_services::{disk::Syncer, grpc::Postcard, lock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -21,6 +21,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 /// As in the examples of raft-rs. A heartbeat takes 2 ticks, and an election 20 to 40.
 const TICK: Duration = Duration::from_millis(100);
 
+pub(super) type Store = raft_rs::Store<State>;
 pub(super) type Requests = UnboundedSender<Request>;
 
 pub(super) enum Request {
@@ -28,13 +29,11 @@ pub(super) enum Request {
     Change(Change),
     Compact,
     Input(Input<RaftRs>),
-    Message(Message),
-    Unreachable(u64),
-    SnapshotSent { to: u64, has_arrived: bool },
+    Tonic(Event),
 }
 
 pub(super) enum Way {
-    Tonic(Plain),
+    Tonic(Rival<Postcard>),
     Raftwire(Network<RaftRs>),
 }
 
@@ -137,13 +136,7 @@ impl Node {
             }
             Request::Compact => self.raw.store().compact(),
             Request::Input(input) => _ = input.apply(&mut self.raw),
-            Request::Message(message) => _ = self.raw.step(message),
-            Request::Unreachable(to) => self.raw.report_unreachable(to),
-            Request::SnapshotSent { to, has_arrived } => {
-                let status =
-                    if has_arrived { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
-                self.raw.report_snapshot(to, status);
-            }
+            Request::Tonic(event) => event.apply(&mut self.raw),
         }
     }
 
@@ -170,7 +163,7 @@ impl Node {
             store.install(ready.snapshot());
             self.follow_members();
         }
-        store.append(ready.take_entries());
+        ready.take_entries().into_iter().for_each(|entry| store.append(detached(entry)));
         if let Some(state) = ready.hs() {
             store.log().hard_state = state.clone();
         }
@@ -192,16 +185,17 @@ impl Node {
         let store = self.raw.store().clone();
         for entry in entries {
             store.log().applied = entry.index;
-            store.state.lock().terms.insert(entry.term);
+            lock(&store.state).terms.insert(entry.term);
             if entry.entry_type == EntryType::EntryConfChange {
                 let change = ConfChange::parse_from_bytes(&entry.data).expect("a valid change");
-                if let Ok(members) = self.raw.apply_conf_change(&change) {
-                    store.state.lock().voters = members.voters.into_iter().collect();
-                    store.state.lock().learners = members.learners.into_iter().collect();
+                if let Ok(new) = self.raw.apply_conf_change(&change) {
+                    lock(&store.state).voters = new.voters.into_iter().collect();
+                    lock(&store.state).learners = new.learners.into_iter().collect();
+                    store.log().members = members(&lock(&store.state));
                     self.follow_members();
                 }
             } else if let Ok(number) = entry.context[..].try_into().map(u64::from_be_bytes) {
-                store.state.lock().numbers.push(number);
+                lock(&store.state).numbers.push(number);
                 self.writers.remove(&number).map(|writer| writer.send(()));
             }
         }
@@ -210,26 +204,37 @@ impl Node {
     /// Tells the transport of the members, as the guide asks. A host stays while any group names it.
     fn follow_members(&mut self) {
         let Way::Raftwire(network) = &self.way else { return };
-        let members = |state: &Shared| {
-            let state = state.lock();
-            &state.voters | &state.learners
-        };
-        let own = members(&self.raw.store().state);
+        let ids = |state: &State| &state.voters | &state.learners;
+        let own = ids(&lock(&self.raw.store().state));
         for id in own.difference(&self.peers) {
             network.set_peer(*id, address_of(*id)).expect("a valid address");
         }
         for id in self.peers.difference(&own) {
-            if !self.states.iter().any(|state| members(state).contains(id)) {
+            if !self.states.iter().any(|state| ids(&state.lock()).contains(id)) {
                 network.transport().forget_peer(MemberId(*id));
             }
         }
         self.peers = own;
     }
 
-    fn send(&self, messages: Vec<Message>) {
-        match &self.way {
+    fn send(&mut self, messages: Vec<Message>) {
+        match &mut self.way {
             Way::Tonic(plain) => messages.into_iter().for_each(|message| plain.send(message)),
             Way::Raftwire(network) => network.send_from(&self.raw, messages),
         }
     }
+}
+
+pub(super) fn members(state: &State) -> ConfState {
+    ConfState::from((state.voters.clone(), state.learners.clone()))
+}
+
+/// Returns the entry without the received bytes, which a log on a disk does not keep either.
+fn detached(mut entry: Entry) -> Entry {
+    entry.context = entry.context.to_vec().into();
+    entry.data = match entry.context.is_empty() {
+        true => entry.data.to_vec().into(),
+        false => Filler::of(&entry.data).expect("the bytes are unchanged").bytes(),
+    };
+    entry
 }
