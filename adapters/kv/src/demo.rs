@@ -1,11 +1,12 @@
 //! The demonstration: runs four nodes as processes, kills them, and checks each answer.
 
 use crate::api::{Answer, Client, Member, Request, Status};
+use crate::disk::open_private;
 use raftwire_openraft::BoxError;
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use std::fs;
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -138,7 +139,7 @@ impl Drop for Process {
 }
 
 /// Writes a CA, and one certificate for all nodes and clients.
-fn make_certificates(dir: &Path) -> Result<(), BoxError> {
+pub fn make_certificates(dir: &Path) -> Result<(), BoxError> {
     let mut ca = CertificateParams::default();
     ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     ca.distinguished_name.push(DnType::CommonName, "ca");
@@ -148,5 +149,5 @@ fn make_certificates(dir: &Path) -> Result<(), BoxError> {
     let key = KeyPair::generate()?;
     fs::write(dir.join("ca.pem"), ca.pem())?;
     fs::write(dir.join("node.pem"), node.signed_by(&key, &ca)?.pem())?;
-    Ok(fs::write(dir.join("node.key"), key.serialize_pem())?)
+    Ok(open_private(&dir.join("node.key"))?.write_all(key.serialize_pem().as_bytes())?)
 }

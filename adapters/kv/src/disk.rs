@@ -3,8 +3,11 @@
 //! They have the network's format, because JSON cannot keep each command. The leader would stop at an infinite `f64`.
 
 use raftwire_openraft::{BoxError, Serde};
-use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
+use redb::{
+    Database, DatabaseError, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction,
+};
 use serde::{Serialize, de::DeserializeOwned};
+use std::fs::File;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::path::Path;
@@ -25,7 +28,11 @@ pub struct Disk(Arc<Database>);
 impl Disk {
     /// Opens or creates the file. Only one process can have it open.
     pub async fn open(path: &Path) -> io::Result<Self> {
-        let failed = |error| io::Error::other(format!("cannot open {}: {error}", path.display()));
+        let failed = |error: DatabaseError| {
+            io::Error::other(format!("cannot open {}: {error}", path.display()))
+        };
+        // redb would create a file that all users can read.
+        open_private(path).map_err(|error| failed(error.into()))?;
         let disk = Self(Arc::new(Database::create(path).map_err(failed)?));
         disk.write(|change| {
             change.open_table(ENTRIES)?;
@@ -107,6 +114,14 @@ impl Disk {
         });
         task.await?.map_err(io::Error::other)
     }
+}
+
+/// Opens a file, or creates one that only its owner can read.
+pub fn open_private(path: &Path) -> io::Result<File> {
+    let mut options = File::options();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    options.read(true).write(true).create(true).truncate(false).open(path)
 }
 
 /// Encodes a state for another node, as JSON if that loses nothing. The first version of this store reads only JSON.

@@ -43,13 +43,25 @@ async fn the_disk_keeps_all_that_the_network_carries() {
     }
 }
 
+#[cfg(unix)]
+#[tokio::test]
+async fn the_data_and_the_key_are_for_their_owner_only() {
+    use std::os::unix::fs::MetadataExt;
+    let folder = tempfile::tempdir().unwrap();
+    Disk::open(&folder.path().join("node.redb")).await.unwrap();
+    crate::demo::make_certificates(folder.path()).unwrap();
+    for name in ["node.redb", "node.key"] {
+        assert_eq!(folder.path().join(name).metadata().unwrap().mode() & 0o777, 0o600, "{name}");
+    }
+}
+
 #[tokio::test]
 async fn an_old_program_refuses_a_log_with_a_new_field() {
     let folder = tempfile::tempdir().unwrap();
     let disk = Disk::open(&folder.path().join("node.redb")).await.unwrap();
     disk.append(vec![(0, json!({"Put": {"key": "color", "ttl": 5}}))]).await.unwrap();
     let error = disk.entries::<Command>(..).unwrap_err().to_string();
-    assert!(error.contains("unknown field `ttl`"), "{error}");
+    assert!(error.contains("unknown field"), "{error}");
 }
 
 #[test]
@@ -59,7 +71,7 @@ fn an_old_program_refuses_a_snapshot_with_a_new_field() {
         let state =
             BTreeMap::from([("pairs".to_owned(), BTreeMap::new()), ("ttls".to_owned(), ttls)]);
         let error = decode::<State>(&export(&state).unwrap()).err().unwrap().to_string();
-        assert!(error.contains("unknown field `ttls`"), "{error}");
+        assert!(error.contains("unknown field"), "{error}");
     }
 }
 

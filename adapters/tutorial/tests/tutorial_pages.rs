@@ -69,6 +69,12 @@ impl Shell {
             let (line, shown) = exchange.split_once('\n').unwrap_or((exchange, ""));
             self.run(line, shown.trim());
         }
+        #[cfg(unix)]
+        {
+            use std::os::unix::fs::MetadataExt;
+            let store = self.folder.path().join("register-data/1.store").metadata().unwrap();
+            assert_eq!(store.mode() & 0o777, 0o600, "others can read the data");
+        }
     }
 
     fn run(&mut self, line: &str, shown: &str) {
