@@ -31,10 +31,9 @@
 //! | a command in the format `Serde` or `Postcard`, by decoding and encoding | once for all followers, when the leader sends it | `client_write` checks nothing, and the followers must apply the leader's command. |
 //! | a command of up to 4 KiB, in the same way | again if [`Packing`] joins it with others | Commands that pass the check alone may fail together. |
 //! | an encoded command for the leader | if its format writes into a pooled buffer | A slow call would occupy that buffer. Copies of up to 2 KiB share an allocation. |
-//! | a forwarded command of up to 16 KiB | if it joins a batch | The request of a call is one buffer. A larger command gets its own call. |
 //! | a forwarded response | always, at the leader | The answer of a call is one buffer, which also holds the log id. |
-//! | the responses of a batch | always at the caller, and again at the leader if they exceed one call | The leader divides them into parts, and a response may span two parts. |
-//! | a command or response in a received batch | if its format may keep the bytes, as [`Raw`] does | One small value would pin the whole batch. |
+//! | a forwarded response, by encoding and decoding | at the leader | A response that would arrive changed is an error. |
+//! | a forwarded command or response of up to 2 KiB | if its format may keep the bytes, as [`Raw`] does | Such values share a block, which one of them would pin. |
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]

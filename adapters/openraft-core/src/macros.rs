@@ -381,14 +381,15 @@ macro_rules! define_forwarder {
                 /// Commits a command, and returns the response of the leader's state machine. This node may apply the command later.
                 ///
                 /// The command is sent again only if it is certain to be in no log. So it is never applied twice.
-                /// Writes that are under way at the same time may be applied in any order.
-                /// If you drop the future, the command may still be applied.
+                /// The writes of one node enter the log in the order in which their futures were first polled.
+                /// So a write waits while an earlier, large command is being sent.
+                /// Once you drop the future, the command is not sent. If it has already left, it may still be applied.
                 ///
                 /// # Errors
                 ///
                 /// No leader has committed the command in time, or the leader has failed meanwhile. Or the command fails
                 /// [`Network::check`](crate::Network::check), or exceeds
-                /// [`call_bytes_max`](raftwire::transport::TransportConfig::call_bytes_max).
+                /// [`call_bytes_max`](raftwire::transport::TransportConfig::call_bytes_max). Or the response would arrive changed.
                 /// [`may_have_run`](crate::Error::may_have_run) tells whether it may still be applied.
                 pub async fn write(
                     &self,
