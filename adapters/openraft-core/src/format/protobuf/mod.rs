@@ -5,7 +5,7 @@ mod enums;
 #[cfg(test)]
 mod tests;
 
-use super::{BoxError, Fault, Format, Write};
+use super::{BoxError, Check, Fault, Format, RoundTrip, Write};
 use bytes::Bytes;
 use prost::{DecodeError, Message};
 use std::any::type_name;
@@ -19,6 +19,13 @@ pub struct Prost;
 
 impl<T: Message + Default + Debug + 'static> Format<T> for Prost {
     const WRITE: Option<Write<T>> = Some(|value, out| Ok(value.encode(out)?));
+    // An application may pass on a client's message with an unknown value, which each follower would refuse.
+    const CHECK: Option<Check<T>> = Some(|value, out| {
+        let start = out.len();
+        value.encode(out)?;
+        let copy = read(&out[start..]).map_err(|fault| fault.within([type_name::<T>()]))?;
+        Ok(RoundTrip { copy, is_stable: true, scratch_bytes: 0 })
+    });
 
     fn encode(value: &T) -> Result<Bytes, BoxError> {
         Ok(value.encode_to_vec().into())

@@ -122,6 +122,14 @@ fn refuses_an_unknown_value_of_an_enum_in_any_place_and_nothing_else() {
 }
 
 #[test]
+fn the_sender_refuses_a_value_that_it_does_not_know_itself() {
+    let coder = crate::format::Coder::of::<Prost>();
+    let send = |plain| coder.encode_checked(&old::Command { plain, ..Default::default() });
+    assert_eq!(send(1).unwrap(), [8, 1][..]);
+    assert!(send(2).unwrap_err().to_string().starts_with("unknown value of the enum in `plain`"));
+}
+
+#[test]
 fn finds_an_enum_without_the_value_zero() {
     let read = |op| {
         receive::<without_zero::Command>(&new::Command { maybe: Some(op), ..Default::default() })
