@@ -194,7 +194,7 @@ fn end<M>(
 }
 
 /// Forgets the learned remotes and unnamed peers whose time is over.
-pub(super) async fn forget_expired<M>(peers: Arc<Peers>, tasks: Weak<Tasks<M>>) {
+pub(super) async fn check_members<M>(peers: Arc<Peers>, tasks: Weak<Tasks<M>>) {
     for check in 1.. {
         sleep(CHECK_PERIOD).await;
         let Some(tasks) = tasks.upgrade() else { return };

@@ -15,6 +15,7 @@ mod membership;
 pub(crate) mod metrics;
 mod own;
 pub(crate) mod plain_sockets;
+mod runtime_end;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub(crate) mod shared;
 #[cfg(feature = "tracing")]
@@ -24,6 +25,7 @@ pub(crate) mod tasks;
 
 use crate::raftpb::RaftMessage;
 use crate::transport::StreamKind;
+use crate::transport::api::runtime_end::AbortOnDrop;
 use crate::transport::api::tasks::{Phase, Tasks};
 use crate::transport::calls::Handlers;
 use crate::transport::connections::accept::{Listener, Port, accept_connections};
@@ -61,7 +63,7 @@ use tokio::time::timeout;
 ///
 /// All clones are the same transport. Dropping the last one closes all connections at once.
 /// [`stop`](Self::stop) writes queued messages first. A [`MessageHandler`] that holds a clone prevents the
-/// drop, so the embedder must call `stop`.
+/// drop. The transport then runs until `stop`, or until its runtime ends.
 pub struct Transport<M = crate::raftpb::Message> {
     pub(crate) config: Arc<TransportConfig>,
     pub(crate) peers: Arc<Peers>,
@@ -235,7 +237,12 @@ impl<M: TransportMessage> Transport<M> {
         self.peers.all().iter().try_for_each(|peer| state.spawn_peer(peer))?;
         self.peers.receivers().iter().try_for_each(|remote| state.spawn_pipeline(remote))?;
         let (peers, tasks) = (self.peers.clone(), Arc::downgrade(&self.tasks));
-        let task = state.spawn(|_| membership::forget_expired(peers, tasks))?;
+        // If the runtime has ended, the guard stops the transport at once. So it is handed over when the lock is free.
+        let (hand_over, handed_over) = oneshot::channel();
+        let task = state.spawn(|_| async {
+            let _guard = handed_over.await;
+            membership::check_members(peers, tasks).await;
+        })?;
         state.services.push(task);
         // `call_address` starts a temporary transport with a random id. Logging its start would mislead the operator.
         #[cfg(feature = "tracing")]
@@ -243,6 +250,8 @@ impl<M: TransportMessage> Transport<M> {
             let task = state.spawn(|_| start_log::log_start(&self.config, self.peers.clone()))?;
             state.services.push(task);
         }
+        drop(state);
+        drop(hand_over.send(AbortOnDrop::new(self)));
         Ok(())
     }
 

@@ -49,7 +49,7 @@ async fn accepts_messages_as_soon_as_a_member_is_added() {
 
 #[test]
 fn start_opens_the_lanes_unless_the_runtime_has_ended() {
-    for (has_ended, expected) in [(false, Ok(())), (true, Err(SendError::NoStream))] {
+    for (has_ended, expected) in [(false, Ok(())), (true, Err(SendError::Stopped))] {
         // This runtime never runs a task.
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let handle = runtime.handle().clone();

@@ -310,3 +310,28 @@ async fn stop_takes_a_second_at_most_whatever_the_sockets_do() {
     let lost: usize = one.recorder.losses().iter().map(|(_, messages)| messages).sum();
     assert_eq!(lost, 6);
 }
+
+#[test]
+fn the_end_of_the_runtime_frees_the_port_and_a_handler_that_holds_the_transport() {
+    for (has_run, drops_runtime_first) in
+        [(false, false), (false, true), (true, false), (true, true)]
+    {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let transport = Transport::<Message>::new(default_config(1)).unwrap();
+        let same = transport.clone();
+        let handler = Arc::new(move |_, message: Message| _ = same.send(&message));
+        let left = Arc::downgrade(&handler);
+        transport.start(handler, runtime.handle()).unwrap();
+        let port = raftwire_testkit::port::ReservedPort::new();
+        transport.serve(TcpListener::bind(port.address()).unwrap()).unwrap();
+        if has_run {
+            runtime.block_on(settle());
+        }
+        match drops_runtime_first {
+            true => drop((runtime, transport)),
+            false => drop((transport, runtime)),
+        }
+        TcpListener::bind(port.address()).unwrap();
+        assert_eq!(left.strong_count(), 0);
+    }
+}

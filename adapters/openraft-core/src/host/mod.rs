@@ -30,6 +30,7 @@ use std::net::{TcpListener, ToSocketAddrs};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tokio::runtime::Handle;
+use tokio::sync::Notify;
 
 /// The inside of the `Host` of each adapter, which documents the methods.
 #[doc(hidden)]
@@ -47,6 +48,22 @@ pub struct Host {
     pub(crate) groups: Arc<Groups>,
     /// Whether a group has an old network.
     pub(crate) is_switching: Arc<AtomicBool>,
+    stopped: Arc<Notify>,
+}
+
+/// Removes the groups of a host whose runtime ends before the host has stopped. A task holds it.
+struct RemoveOnDrop(Host);
+
+impl RemoveOnDrop {
+    async fn wait(&self) {
+        self.0.stopped.notified().await;
+    }
+}
+
+impl Drop for RemoveOnDrop {
+    fn drop(&mut self) {
+        self.0.remove_all();
+    }
 }
 
 impl Host {
@@ -125,7 +142,7 @@ impl Host {
                 }
             });
         }
-        Ok(Self {
+        let host = Self {
             id,
             url,
             transport,
@@ -137,7 +154,11 @@ impl Host {
             router,
             groups,
             is_switching: Arc::default(),
-        })
+            stopped: Arc::default(),
+        };
+        let guard = RemoveOnDrop(host.clone());
+        host.runtime.spawn(async move { guard.wait().await });
+        Ok(host)
     }
 
     /// Returns whether a call to `member` is useless. Only a peer is dialed again and again, so only its verdict is current.
@@ -199,6 +220,7 @@ impl Host {
     fn remove_all(&self) {
         let groups: Vec<_> = self.groups.all().keys().copied().collect();
         groups.into_iter().for_each(|group| self.remove(group));
+        self.stopped.notify_one();
     }
 }
 

@@ -1,11 +1,14 @@
 //! Nodes and groups that have left.
 
-use super::cluster::{MINUTE, Node, WAIT};
+use super::cluster::{MINUTE, Node, WAIT, group, host, settings};
 use super::simulated::{MS, cluster, distant, start};
-use crate::adapter::{GroupId, Method, Serde, member_of};
+use crate::adapter::{GroupId, Host, Method, Serde, member_of};
 use openraft::{BasicNode, ChangeMembers, Config, ServerState};
 use raftwire_testkit::links::Links;
-use tokio::runtime::Handle;
+use raftwire_testkit::port::ReservedPort;
+use std::net::TcpListener;
+use std::sync::Arc;
+use tokio::runtime::{Builder, Handle};
 use tokio::time::sleep;
 
 const SLOW: Method<u32, ()> = Method::new("slow", Serde);
@@ -125,4 +128,28 @@ async fn a_removed_group_names_no_nodes() {
         peers.push(nodes[2].host.transport().stats().len());
     }
     assert_eq!(peers, [0, 0]);
+}
+
+#[test]
+fn the_end_of_its_runtime_frees_the_port_and_the_store_of_a_node() {
+    for drops_runtime_first in [false, true] {
+        let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+        let port = ReservedPort::new();
+        let nodes = runtime.block_on(async {
+            group(&[Host::bind(settings(0), port.address()).unwrap(), host(1)], 0, 0).await
+        });
+        let kept = Arc::new(());
+        let (left, forwarder) = (Arc::downgrade(&kept), nodes[0].forwarder.clone());
+        nodes[0].host.answer(SLOW, move |_| {
+            let _held = (&kept, &forwarder);
+            std::future::ready(Ok(()))
+        });
+        let store = Arc::downgrade(&nodes[0].store.0);
+        match drops_runtime_first {
+            true => drop((runtime, nodes)),
+            false => drop((nodes, runtime)),
+        }
+        TcpListener::bind(port.address()).unwrap();
+        assert_eq!((left.strong_count(), store.strong_count()), (0, 0));
+    }
 }
