@@ -78,7 +78,8 @@
 //! Each pair of members has four streams. A member dials each peer twice, to receive its `msgapp` and its
 //! `message` stream. It sends on the connections that the peer dialed. `MsgApp` uses the `msgapp` stream, and
 //! all other messages use the `message` stream. While no stream is open, messages are sent as requests, on
-//! connections that this member dials. With groups or raft-rs's dialect, it is enough that one of the two can dial.
+//! connections that this member dials. Snapshots and calls always take such connections. So as with plain RPC, each member
+//! must be able to dial the others.
 //!
 //! # What happens to a message
 //!

@@ -486,12 +486,15 @@ impl<M: TransportMessage> Transport<M> {
     /// Use this for back-pressure: pause your writers while the result is above a limit.
     ///
     /// A message leaves the queue when it is written to the socket, whose buffer holds several MiB.
-    /// Peers that are known to be unreachable do not count, so a dead one cannot hold up the writers.
+    /// Peers that are unreachable and read no stream do not count, so a dead one cannot hold up the writers.
     #[must_use]
     pub fn waiting(&self) -> QueueLevel {
-        let statuses = self.peers.all().into_iter().map(|peer| peer.status());
-        let alive = statuses.filter(|status| status.is_reachable != Some(false));
-        alive.fold(QueueLevel::default(), |sum, status| sum + status.waiting)
+        let levels = self.peers.all().into_iter().filter_map(|peer| {
+            let (status, reads) = (peer.status(), peer.queue(StreamKind::MsgApp).is_open());
+            let is_alive = status.is_reachable != Some(false) || (reads && !peer.is_cut());
+            is_alive.then_some(status.waiting)
+        });
+        levels.fold(QueueLevel::default(), |sum, level| sum + level)
     }
 
     /// Returns the state of a peer's streams and queues, and its counters.

@@ -34,10 +34,12 @@ impl HttpClient {
         peer: &Peer,
         url: &PeerUrl,
     ) -> Result<Self, ConnectionError> {
-        match context.config.has_secret() || context.peers.detection.is_on() {
+        let dialed = match context.config.has_secret() || context.peers.detection.is_on() {
             true => Box::pin(Self::dial_and_greet(context, peer, url)).await,
             false => Self::connect(purpose, context, peer, url).await,
-        }
+        };
+        peer.contact().dialed(url, dialed.as_ref().err());
+        dialed
     }
 
     async fn dial_and_greet<M: 'static>(

@@ -121,6 +121,8 @@ impl<M: TransportMessage> Prober<M> {
         // The peer may close the old connection at the same moment. Then a new one decides.
         if let Some((to, client)) = self.connection.take()
             && to == *url
+            // Only a new connection shows that dials work again.
+            && !self.peer.contact().cannot_dial()
             && !client.is_outdated()
             && let Ok(measurement) = self.request(url, client).await
         {

@@ -2,6 +2,7 @@
 //!
 //! Usually the receiver of a stream dials. Without a stream, each message is a request that takes a round trip. So if this
 //! member reaches a peer that opens no stream, it opens one itself. A stream that the peer dials later replaces it.
+//! Plain RPC also sends on the sender's connection. Without this, a leader with many groups would be far slower than on plain RPC.
 //!
 //! Only raftwire's own dialects have pushed streams. They are neither duplex nor compressed. `receive/pushed.rs` is the other side.
 

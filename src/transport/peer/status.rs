@@ -5,12 +5,14 @@ use crate::transport::send::SendQueue;
 use crate::transport::{ConnectionError, PeerStatus, QueueLevel, TransportConfig};
 use std::ops::Add;
 use std::sync::PoisonError;
+use tokio::time::Instant;
 
 impl Peer {
     pub(crate) fn status(&self) -> PeerStatus {
         let waiting = self.queues().map(SendQueue::level).fold(QueueLevel::default(), Add::add);
         let (carried, contact) = (self.accepted(), self.contact());
-        let is_reachable = if self.is_cut() { Some(false) } else { contact.is_reachable() };
+        let is_reachable =
+            if self.is_cut() { Some(false) } else { contact.is_reachable(Instant::now()) };
         let (fault, reason) = match contact.failure() {
             _ if self.is_cut() => (None, Some(ConnectionError::Cut.to_string())),
             Some((fault, text)) if is_reachable == Some(false) => (*fault, Some(text.clone())),

@@ -9,6 +9,8 @@ use crate::error::Fault;
 pub struct PeerStatus {
     /// Whether this member reaches the peer. An ended process usually shows at once, and a silent one after about 5 s.
     ///
+    /// A peer that this member cannot dial is unreachable, even if it has opened streams. Snapshots and calls need a dial.
+    ///
     /// `None` means unknown: the member is no peer, or its first dial has not ended.
     ///
     /// A peer on the old network is reachable while its server answers on the shared port. A dial cannot tell if raftwire has a

@@ -182,3 +182,59 @@ async fn an_adopted_leader_is_not_forgotten_while_its_snapshot_arrives() {
         one.transport.send_snapshot_in(raftwire::GroupId(0), MemberId(2), &snapshot(9, 0), body);
     sent.unwrap().outcome().await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_peer_that_cannot_be_dialed_is_unreachable_although_it_opens_streams() {
+    for back in [Endpoint::Refuses, Endpoint::NeverConnects, Endpoint::Silent] {
+        let network = Network::default();
+        let [one, two] = leader_and_stranger(&network);
+        network.set(&url("one"), back);
+        two.transport.add_peer(ONE, &[url("one")]).unwrap();
+        for _ in 0..200 {
+            sleep(ms(100)).await;
+            assert_ne!(two.transport.status(ONE).is_reachable, Some(true));
+        }
+        assert_open(&one, &two);
+        let status = two.transport.status(ONE);
+        assert_eq!(status.is_reachable, Some(false));
+        assert!(status.reason.unwrap().contains("(dialed http://one:2380"));
+        assert_eq!(one.transport.status(TWO).is_reachable, Some(true));
+        network.set(&url("one"), Endpoint::Member(one.transport.clone()));
+        wait_until("a dial", || two.transport.status(ONE).is_reachable == Some(true)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_peer_is_unreachable_while_only_its_old_connections_work() {
+    let (network, [one, two]) = network_and_pair().await;
+    sleep(ms(5000)).await;
+    network.set(&url("two"), Endpoint::NeverConnects);
+    one.transport.call(TWO, "any", Bytes::new(), ms(60_000)).await.unwrap_err();
+    sleep(ms(20_000)).await;
+    assert_open(&one, &two);
+    assert_eq!(one.transport.status(TWO).is_reachable, Some(false));
+    network.set(&url("two"), Endpoint::Member(two.transport.clone()));
+    wait_until("a probe", || one.transport.status(TWO).is_reachable == Some(true)).await;
+}
+
+/// Plain RPC does this on a connection that the sender has dialed. Posted messages would take a round trip each.
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_cannot_be_dialed_sends_the_heartbeats_of_many_groups_at_once() {
+    let links = raftwire_testkit::links::Links::new(1000, ms(10));
+    let [one, two] = [1, 2].map(|id| {
+        let member = Member::of(config_with(id, |config| {
+            own_dialect(config, "unused");
+            links.configure(config);
+        }));
+        links.plug(id, &member.transport);
+        member
+    });
+    let address = |id| [raftwire_testkit::links::Links::address(id).parse().unwrap()];
+    one.transport.add_peer(TWO, &address(2)).unwrap();
+    two.transport.add_peer(ONE, &address(3)).unwrap();
+    sleep(ms(2000)).await;
+    let began = Instant::now();
+    one.send_all(&vec![heartbeat(0); 100]);
+    two.receive(100).await;
+    assert!(began.elapsed() < ms(20), "{:?}", began.elapsed());
+}

@@ -321,8 +321,7 @@ pub(super) const NODE_FAMILIES: &[Family] = &[
         &["Remote"],
         |source, rows| {
             source.each(|id, _, peer| {
-                let is_unreachable = peer.status().fault == Some(Fault::Settings);
-                rows.add(&[id], u64::from(is_unreachable || peer.contact().hides_wrong_setting()));
+                rows.add(&[id], u64::from(peer.status().fault == Some(Fault::Settings)));
             });
         },
     ),

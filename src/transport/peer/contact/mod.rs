@@ -66,6 +66,9 @@ const START_TIME_MAX: Duration = Duration::from_secs(10);
 /// The longest silence of a peer that still counts as a restart.
 const RESTART_TIME_MAX: Duration = Duration::from_secs(100);
 
+/// For how long an accepted request shows that a peer is reachable, although it refuses this member's streams.
+const RESPONSE_AGE_MAX: Duration = Duration::from_secs(5);
+
 /// The answer to a member that asks for a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Membership {
@@ -236,6 +239,17 @@ impl Contact {
         self.reach.failed(url, error, difference);
     }
 
+    /// Records how a dial has ended, whatever it was for.
+    pub(crate) fn dialed(&mut self, url: &PeerUrl, error: Option<&ConnectionError>) {
+        let Some(error) = error else { return self.reach.failed_urls.clear() };
+        self.reach.failed_urls.retain(|it| it != url && self.addresses.contains(it));
+        self.reach.failed_urls.push(url.clone());
+        // Otherwise the readers of the streams dial too, and record the reason.
+        if self.count(Role::Dialed) > 0 {
+            self.reach.failed(Some(url), error, None);
+        }
+    }
+
     /// Records that the first lookup of the peer's name is slow.
     pub(crate) fn lookup_is_slow(&mut self) {
         self.verdict.has_slow_lookup = true;
@@ -245,6 +259,7 @@ impl Contact {
     /// Records that the peer has accepted a request.
     pub(crate) fn responded(&mut self, now: Instant) {
         self.active_since.get_or_insert(now);
+        self.reach.responded = Some(now);
         self.effects.has_changed |= self.pauses.heard(None, false, now);
     }
 
@@ -276,6 +291,7 @@ impl Contact {
         error: &ConnectionError,
     ) -> bool {
         self.unreached(error);
+        self.reach.has_dialed = false;
         url.inspect(|url| self.skip(url));
         self.verdict.frozen_since.take_if(|_| is_refusal(error));
         let last = &mut self.last_urls[kind as usize];
@@ -414,7 +430,7 @@ impl Contact {
         self.effects.has_changed = true;
         match role {
             Role::Dialed => {
-                self.reach.failure = None;
+                (self.reach.failure, self.reach.has_dialed) = (None, true);
                 self.failures.forget(Reporter::Stream(kind));
             }
             Role::Pushed => _ = self.pauses.heard(None, true, now),
@@ -550,27 +566,27 @@ impl Contact {
     }
 
     /// Whether this member reaches the peer, on raftwire or on the old network. `None` if no dial could tell.
-    pub(crate) fn is_reachable(&self) -> Option<bool> {
+    ///
+    /// The streams that the peer has dialed do not count, because snapshots and calls need a dial of this member.
+    pub(crate) fn is_reachable(&self, now: Instant) -> Option<bool> {
+        let has_responded = self.reach.responded.is_some_and(|it| now - it < RESPONSE_AGE_MAX);
+        let dials = self.count(Role::Dialed) > 0 || self.reach.has_dialed || has_responded;
         match self.is_old() {
             Some(true) => self.reach.is_old_alive(),
-            _ if self.active_since.is_some() => Some(true),
+            _ if self.active_since.is_some() && dials && !self.cannot_dial() => Some(true),
             _ => self.reach.failure.is_some().then_some(false),
         }
+    }
+
+    /// Whether the last dial of each address has failed. Older connections may still work.
+    pub(crate) fn cannot_dial(&self) -> bool {
+        let failed = &self.reach.failed_urls;
+        !failed.is_empty() && self.addresses.in_dial_order().all(|url| failed.contains(url))
     }
 
     /// Returns the fault and the text of the last failure.
     pub(crate) const fn failure(&self) -> Option<&(Option<Fault>, String)> {
         self.reach.failure.as_ref()
-    }
-
-    /// Whether a wrong setting makes this member's dials fail, while the peer still looks reachable.
-    ///
-    /// A peer that can connect to this member opens the streams for both directions. Messages then flow despite the wrong setting.
-    #[cfg(feature = "prometheus")]
-    pub(crate) fn hides_wrong_setting(&self) -> bool {
-        let only_peer_dials = self.count(Role::Dialed) == 0 && self.count(Role::Pushed) > 0;
-        let is_setting = matches!(self.failure(), Some((Some(Fault::Settings), _)));
-        only_peer_dials && is_setting && self.url().is_some()
     }
 
     fn count(&self, role: Role) -> usize {

@@ -2,6 +2,7 @@
 
 use crate::error::Fault;
 use crate::transport::{ConnectionError, PeerUrl};
+use tokio::time::Instant;
 
 #[derive(Debug, Default)]
 pub(super) struct Reach {
@@ -11,6 +12,12 @@ pub(super) struct Reach {
     old_servers: Vec<(PeerUrl, Option<bool>)>,
     /// Whether the peer has had a stream, and no old server has answered since.
     had_stream: bool,
+    /// Whether this member has dialed a stream, and no attempt has failed since.
+    pub(super) has_dialed: bool,
+    /// When the peer has last accepted a request.
+    pub(super) responded: Option<Instant>,
+    /// The addresses at which a dial has failed since the last one that has succeeded.
+    pub(super) failed_urls: Vec<PeerUrl>,
 }
 
 impl Reach {
