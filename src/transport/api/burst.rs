@@ -37,6 +37,7 @@ impl<M: RaftMessage> Burst<'_, M> {
         match message.head().message_type {
             MessageType::APP => {
                 let peer = peer()?;
+                self.transport.peers.wake(&peer);
                 let is_deferred =
                     may_wait && peer.may_defer() && peer.queue(StreamKind::MsgApp).defer(message);
                 let sending = Sending { wakes: false, is_deferred, ..Sending::of(group) };

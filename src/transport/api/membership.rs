@@ -9,11 +9,12 @@ use crate::transport::peer::contact::{Membership, Naming, Standing};
 use crate::transport::peer::peers::Peers;
 use crate::transport::send::Close;
 use crate::transport::{PeerUrl, Transport, TransportError, TransportMessage};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How often the transport looks for members to forget.
+/// How often the transport looks for members to forget, and for idle peers.
 const CHECK_PERIOD: Duration = Duration::from_secs(5);
 
 /// The number of checks in a minute. A member counts as unused after that time.
@@ -23,6 +24,10 @@ impl<M: TransportMessage> Transport<M> {
     /// Adds a peer: the transport dials it and accepts its streams.
     ///
     /// If the transport runs and `urls` is not empty, [`send`](Self::send) accepts messages for a new peer at once.
+    ///
+    /// With groups or raft-rs's dialect, a transport with more than six peers connects only to those that it sends to.
+    /// The others *rest*: they cost no task and no socket, and their [`status`](Self::status) is unknown. A message wakes a peer.
+    /// The peer rests again after 5 to 10 s without one.
     ///
     /// A member that was removed can be added again. Adding an existing peer changes nothing. Use
     /// [`update_peer`](Self::update_peer) to change its addresses.
@@ -84,7 +89,8 @@ impl<M: TransportMessage> Transport<M> {
         };
         match self.peers.add(id, naming, urls, &self.config) {
             _ if !is_started => Ok(()),
-            (peer, true) => state.spawn_peer(&peer),
+            (_, true) => state.start_peers(),
+            (peer, false) if peer.is_resting() => Ok(()),
             (peer, false) => state.spawn_pipeline(&peer),
         }
     }
@@ -170,6 +176,14 @@ impl<M: TransportMessage> Transport<M> {
         }
     }
 
+    /// Says whether to keep the streams with `member` while it gets no messages. Only a few watched peers keep them.
+    #[doc(hidden)]
+    pub fn set_watched(&self, member: MemberId, is_watched: bool) {
+        if let Some(peer) = self.peers.receiver(member) {
+            peer.rest.is_unwatched.store(!is_watched, Ordering::SeqCst);
+        }
+    }
+
     /// Returns whether `member` is banned by [`remove_peer`](Self::remove_peer).
     #[doc(hidden)]
     #[must_use]
@@ -193,12 +207,13 @@ fn end<M>(
     peers.iter().for_each(|peer| peer.close(close));
 }
 
-/// Forgets the learned remotes and unnamed peers whose time is over.
-pub(super) async fn check_members<M>(peers: Arc<Peers>, tasks: Weak<Tasks<M>>) {
+/// Forgets the learned remotes and unnamed peers whose time is over. Lets idle peers rest.
+pub(super) async fn check_members<M: TransportMessage>(peers: Arc<Peers>, tasks: Weak<Tasks<M>>) {
     for check in 1.. {
         sleep(CHECK_PERIOD).await;
         let Some(tasks) = tasks.upgrade() else { return };
         let state = tasks.state();
         end(state, peers.expire(check % CHECKS_PER_USE == 0), Close::AtOnce);
+        tasks.state().rest_idle_peers();
     }
 }

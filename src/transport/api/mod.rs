@@ -15,6 +15,7 @@ mod membership;
 pub(crate) mod metrics;
 mod own;
 pub(crate) mod plain_sockets;
+mod resting;
 mod runtime_end;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub(crate) mod shared;
@@ -32,6 +33,7 @@ use crate::transport::connections::accept::{Listener, Port, accept_connections};
 use crate::transport::connections::context::{Starter, TaskContext};
 use crate::transport::connections::snapshot::{Pacer, SnapshotRequest};
 use crate::transport::peer::peers::Peers;
+use crate::transport::peer::rest::Waker;
 use crate::transport::report::stats::PeerStats;
 use crate::transport::send::{Close, PipelineLane, Sending};
 use crate::transport::settings::config::SNAPSHOT_RATE_MIN;
@@ -223,7 +225,10 @@ impl<M: TransportMessage> Transport<M> {
         }
         // No task must keep the transport alive.
         let tasks = Arc::downgrade(&self.tasks);
-        let same_tasks = tasks.clone();
+        let [same_tasks, waking] = [tasks.clone(), tasks.clone()];
+        let wake =
+            Waker(Box::new(move |peer| _ = waking.upgrade().map(|it| it.state().wake(peer))));
+        self.peers.waker.get_or_init(|| wake);
         let starter = Starter {
             task: Box::new(move |task| _ = tasks.upgrade().map(|it| it.state().spawn(|_| task))),
             writers: Box::new(move |remote| {
@@ -234,8 +239,10 @@ impl<M: TransportMessage> Transport<M> {
         let (config, calls) = (self.config.clone(), self.handlers.clone());
         let context = TaskContext::new(config, peers, pacer, handler, calls, starter);
         state.phase = Phase::Started { context: Arc::new(context), runtime: runtime.clone() };
-        self.peers.all().iter().try_for_each(|peer| state.spawn_peer(peer))?;
-        self.peers.receivers().iter().try_for_each(|remote| state.spawn_pipeline(remote))?;
+        state.start_peers()?;
+        for remote in self.peers.receivers().iter().filter(|it| !it.is_resting()) {
+            state.spawn_pipeline(remote)?;
+        }
         let (peers, tasks) = (self.peers.clone(), Arc::downgrade(&self.tasks));
         // If the runtime has ended, the guard stops the transport at once. So it is handed over when the lock is free.
         let (hand_over, handed_over) = oneshot::channel();

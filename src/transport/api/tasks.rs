@@ -137,7 +137,7 @@ impl<M: TransportMessage> TaskState<M> {
         let has_dialect = matches!(&self.phase, Phase::Started { context, .. } if context.identity.dialect.is_some());
         for kind in StreamKind::ALL.into_iter().filter(|_| has_dialect) {
             // The task ends with the peer, after it has written what is queued.
-            self.spawn(|context| push_streams(context, peer.clone(), kind))?;
+            peer.add_writer(self.spawn(|context| push_streams(context, peer.clone(), kind))?);
         }
         self.spawn_pipeline(peer)
     }
@@ -151,11 +151,12 @@ impl<M: TransportMessage> TaskState<M> {
             // Open the lane now, so that `send` succeeds before the task runs.
             let (hand_over, handed_over) = oneshot::channel();
             let mut opened = None;
-            self.spawn(|context| {
+            let task = self.spawn(|context| {
                 let writer = PipelineWriter { context, peer: peer.clone(), lane };
                 opened = writer.attach();
                 writer.run(handed_over)
             })?;
+            peer.add_writer(task);
             if let Some(opened) = opened
                 && let Err(opened) = hand_over.send(opened)
             {

@@ -3,6 +3,8 @@
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub(crate) mod accept;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
+pub(crate) mod arrival;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub(crate) mod callee;
 pub(crate) mod connection_slots;
 pub(crate) mod context;

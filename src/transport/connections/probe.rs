@@ -59,6 +59,10 @@ impl<M: TransportMessage> Prober<M> {
     async fn probe_at(&mut self, time: Instant) {
         self.wait_until(time).await;
         let (peer, within) = (self.peer.clone(), self.context.config.timeouts.head);
+        if peer.contact().is_unwanted() {
+            self.connection = None;
+            return;
+        }
         let Some(url) = peer.contact().url() else { return };
         // A lookup may have ended after the dial that has started it.
         let addresses = self.context.dialer.names.addresses(&url);

@@ -28,7 +28,8 @@ pub(crate) async fn push_streams<M: TransportMessage>(
     peer: Arc<Peer>,
     kind: StreamKind,
 ) {
-    let is_needless = |peer: &Peer| peer.is_closed() || !peer.contact().lacks_stream(kind);
+    let is_needless =
+        |peer: &Peer| peer.is_closed() || peer.is_resting() || !peer.contact().lacks_stream(kind);
     let needless = |peer: &Peer| is_needless(peer).then_some(ConnectionError::Replaced);
     // At first the peer gets its longest pause to dial. Once it has needed a pushed stream, the next one follows sooner.
     let redial = context.config.redial;

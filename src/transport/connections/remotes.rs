@@ -24,14 +24,14 @@ const URLS_MAX: usize = 16;
 
 impl<M: 'static> TaskContext<M> {
     /// Adds the sender of a valid request as a remote, unless this member knows it.
-    fn learn_sender(&self, from: MemberId, headers: &Headers) {
+    fn learn_sender(&self, from: MemberId, headers: &Headers, has_message: bool) {
         if from.0 == 0 || from == self.config.id || self.peers.receiver(from).is_some() {
             return;
         }
         // In raftwire's dialects, a member without an address gets its answers on the streams that it dials.
         let urls = announced_urls(headers).or_else(|| self.identity.dialect.map(|_| Vec::new()));
         if let Some(urls) = urls.filter(|_| self.identity.has_dialect_of(headers)) {
-            self.peers.learn_remote(from, &urls, &self.config);
+            self.peers.learn_remote(from, &urls, has_message, &self.config);
             // The handler may answer the request before any other task runs.
             self.peers.receiver(from).into_iter().for_each(&self.starter.writers);
         }
@@ -39,7 +39,7 @@ impl<M: 'static> TaskContext<M> {
 
     /// Records a valid request that opens no stream. Returns false if its sender has lost its address to another process.
     pub(crate) fn hear(&self, from: MemberId, headers: &Headers) -> bool {
-        self.learn_sender(from, headers);
+        self.learn_sender(from, headers, true);
         let Some(peer) = self.peers.receiver(from) else { return true };
         let process = Process::of(headers);
         peer.contact().asked(process, Instant::now());
@@ -66,7 +66,7 @@ impl<M: 'static> TaskContext<M> {
     ) -> Membership {
         let membership = self.peers.membership(from);
         if membership == Membership::Unknown {
-            self.learn_sender(from, headers);
+            self.learn_sender(from, headers, false);
         }
         // etcd refuses a member that it does not know. A node of raftwire may have no other way to get an answer.
         let may_stream = membership == Membership::Peer || self.identity.dialect.is_some();

@@ -8,6 +8,7 @@ pub(crate) mod contact;
 pub(crate) mod detection;
 pub(crate) mod peers;
 mod repeats;
+pub(crate) mod rest;
 pub(crate) mod snapshot_places;
 mod status;
 pub(crate) mod watch;
@@ -19,6 +20,7 @@ use crate::transport::peer::changes::Changes;
 use crate::transport::peer::contact::Contact;
 use crate::transport::peer::detection::Detection;
 use crate::transport::peer::repeats::Repeats;
+use crate::transport::peer::rest::Rest;
 use crate::transport::peer::snapshot_places::SnapshotPlaces;
 use crate::transport::protocol::signature::Signature;
 use crate::transport::report::drops::Drops;
@@ -77,6 +79,7 @@ pub(crate) struct Peer {
     pub(crate) snapshots_received: Arc<SnapshotCounters>,
     /// Whether the writers of the pipeline were started.
     pub(crate) has_writers: AtomicBool,
+    pub(crate) rest: Rest,
     /// What has last answered at the peer's address, for the text of a refusal.
     pub(crate) signature: Arc<Mutex<Signature>>,
     /// Whether the messages to the peer are dropped, to simulate a broken network. Calls fail in both directions.
@@ -169,6 +172,7 @@ impl Peer {
             snapshots_sent: Arc::default(),
             snapshots_received: Arc::default(),
             has_writers: AtomicBool::new(false),
+            rest: Rest::default(),
             signature: Arc::default(),
             is_cut: AtomicBool::new(false),
             is_ignored: AtomicBool::new(false),
@@ -243,6 +247,9 @@ impl Peer {
         if class == MessageClass::Snapshot {
             return Err(SendError::WrongMethod);
         }
+        if !self.mark_used() && !self.is_closed() {
+            return Err(SendError::NoStream);
+        }
         let (msgapp, stream) = (Way::Stream(StreamKind::MsgApp), Way::Stream(StreamKind::Message));
         // The last way is used only if the peer has no address, so that nothing can be posted to it.
         let ways: &[Way] = match class {
@@ -316,14 +323,17 @@ impl Peer {
         if cut != Cut::Outgoing {
             self.is_ignored.store(cut == Cut::Both, Ordering::Relaxed);
         }
+        self.reroute();
+        self.changes.announce();
+        self.detection.changed.notify_waiters();
+    }
+
+    /// Makes the next messages take `send_otherwise`, which checks whether the peer is cut or rests.
+    fn reroute(&self) {
         for route in self.routes.iter().chain([&self.answers_route]) {
-            // `send` checks only this flag. `send_otherwise` then checks `is_cut`, and clears the flag once the peer is
-            // mended.
             let _last = route.last_way();
             route.is_changed.store(true, Ordering::Relaxed);
         }
-        self.changes.announce();
-        self.detection.changed.notify_waiters();
     }
 
     pub(crate) fn queue(&self, kind: StreamKind) -> &SendQueue {
@@ -379,11 +389,20 @@ impl Peer {
         streams + self.pipeline_counters.messages() + self.calls.answered.load(Ordering::Relaxed)
     }
 
+    /// Returns how many messages and other requests have come from the peer.
+    pub(crate) fn received(&self) -> u64 {
+        let streams: u64 = self.streams.iter().map(|(_, it)| it.received_count()).sum();
+        streams + self.contact().requests()
+    }
+
     /// Whether a call to the peer is open, or a snapshot is on its way to or from it.
     pub(crate) fn is_busy(&self) -> bool {
         let link = self.calls.link.lock().unwrap_or_else(PoisonError::into_inner);
-        link.as_ref().is_some_and(|link| link.is_busy())
-            || self.snapshots_sent.stats().in_flight + self.snapshots_received.stats().in_flight > 0
+        link.as_ref().is_some_and(|link| link.is_busy()) || self.has_snapshot()
+    }
+
+    fn has_snapshot(&self) -> bool {
+        self.snapshots_sent.stats().in_flight + self.snapshots_received.stats().in_flight > 0
     }
 
     /// Returns receivers that resolve once all messages queued now are written or lost.

@@ -4,6 +4,7 @@
 
 use super::contact::{Membership, Naming, Standing, Usage};
 use super::detection::Detection;
+use super::rest::Waker;
 use super::{Cut, Peer};
 use crate::MemberId;
 use crate::raftpb::RaftMessage;
@@ -13,7 +14,7 @@ use crate::transport::send::{Close, Sending};
 use crate::transport::{MessageClass, PeerUrl, SendError, StreamKind, TransportConfig};
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::time::Instant;
 
 /// All peers and remotes, and the members that were removed from the cluster.
@@ -25,6 +26,7 @@ pub(crate) struct Peers {
     /// Counts the snapshots from senders that are not peers.
     pub(crate) unknown_snapshots: Arc<SnapshotCounters>,
     pub(crate) detection: Arc<Detection>,
+    pub(crate) waker: OnceLock<Waker>,
 }
 
 #[derive(Debug, Default)]
@@ -42,6 +44,8 @@ struct Known {
     peer: Arc<Peer>,
     standing: Standing,
     usage: Usage,
+    /// The same for the messages from the member.
+    talking: Usage,
 }
 
 /// How many remotes are learned from requests.
@@ -69,8 +73,33 @@ impl Peers {
         let members = self.read();
         let peer = &members.find(to).ok_or(SendError::UnknownPeer)?.peer;
         let class = MessageClass::of(message.head().message_type);
-        peer.send(message, class, sending)
+        let Err(error) = peer.send(message, class, sending) else { return Ok(()) };
+        let peer = peer.clone();
+        drop(members);
+        self.send_after_waking(&peer, error, || peer.send(message, class, sending))
             .inspect_err(|error| peer.drops.refused(to, class, *error))
+    }
+
+    /// Repeats a `send` that has found no way, because the peer may have been resting. Another thread may have woken it since.
+    #[cold]
+    fn send_after_waking(
+        &self,
+        peer: &Arc<Peer>,
+        error: SendError,
+        send: impl FnOnce() -> Result<(), SendError>,
+    ) -> Result<(), SendError> {
+        if error != SendError::NoStream {
+            return Err(error);
+        }
+        self.wake(peer);
+        send()
+    }
+
+    /// Starts the tasks of the peer, if it rests.
+    pub(crate) fn wake(&self, peer: &Arc<Peer>) {
+        if let Some(Waker(wake)) = self.waker.get().filter(|_| peer.is_resting()) {
+            wake(peer);
+        }
     }
 
     /// Wakes the writers of all streams that have messages.
@@ -160,7 +189,16 @@ impl Peers {
     ///
     /// If there are too many, the new remote replaces one that is not used. If all are used, it is ignored. So
     /// strangers cannot displace a member that has accepted messages.
-    pub(crate) fn learn_remote(&self, id: MemberId, urls: &[PeerUrl], config: &TransportConfig) {
+    ///
+    /// A member with open streams dials again when it is displaced. So it yields only if it is silent and the new one `has_message`.
+    /// A member that waits for an answer does not yield to that dial. Otherwise they would displace each other without end.
+    pub(crate) fn learn_remote(
+        &self,
+        id: MemberId,
+        urls: &[PeerUrl],
+        has_message: bool,
+        config: &TransportConfig,
+    ) {
         let mut members = self.write();
         if members.find(id).is_some() || members.banned.contains_key(&id) {
             return;
@@ -168,8 +206,14 @@ impl Peers {
         let learned = || members.known.iter().filter(|it| it.standing == Standing::Learned);
         let mut unused = None;
         if learned().count() >= LEARNED_MAX {
-            let is_unused = |it: &&Known| !it.usage.is_recent(it.peer.accepted());
-            let Some(id) = learned().find(is_unused).map(|it| it.peer.id) else { return };
+            let unused_ones = || learned().filter(|it| !it.usage.is_recent(it.peer.accepted()));
+            let is_silent = |it: &&Known| !it.talking.is_recent(it.peer.received());
+            let lacks_streams = |it: &&Known| !it.peer.contact().has_streams();
+            let displaced = match has_message {
+                true => unused_ones().find(lacks_streams).or_else(|| unused_ones().find(is_silent)),
+                false => unused_ones().filter(lacks_streams).find(is_silent),
+            };
+            let Some(id) = displaced.map(|it| it.peer.id) else { return };
             unused = members.remove(id);
         }
         members.insert(Peer::new(id, urls, config, self.detection.clone()));
@@ -179,7 +223,10 @@ impl Peers {
 
     /// Removes the members whose time is over, and returns them. `checks_use` must be true once a minute.
     pub(crate) fn expire(&self, checks_use: bool) -> Vec<Arc<Peer>> {
-        let has_expired = |Known { peer, standing, usage }: &mut Known| {
+        let has_expired = |Known { peer, standing, usage, talking }: &mut Known| {
+            if checks_use {
+                talking.check(peer.received());
+            }
             let is_unused = checks_use && usage.check(peer.accepted()) && !peer.is_busy();
             standing.has_expired(peer.contact().silent_for(Instant::now()), is_unused)
         };
@@ -270,7 +317,7 @@ impl Members {
             peer.set_cut(Cut::Outgoing);
         }
         let (peer, standing, usage) = (Arc::new(peer), Standing::Learned, Usage::default());
-        self.known.push(Known { peer: peer.clone(), standing, usage });
+        self.known.push(Known { peer: peer.clone(), standing, usage, talking: usage });
         peer
     }
 

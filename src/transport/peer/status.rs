@@ -11,8 +11,11 @@ impl Peer {
     pub(crate) fn status(&self) -> PeerStatus {
         let waiting = self.queues().map(SendQueue::level).fold(QueueLevel::default(), Add::add);
         let (carried, contact) = (self.accepted(), self.contact());
-        let is_reachable =
-            if self.is_cut() { Some(false) } else { contact.is_reachable(Instant::now()) };
+        let is_reachable = match () {
+            () if self.is_cut() => Some(false),
+            () if self.is_resting() && !contact.has_dialed_stream() => None,
+            () => contact.is_reachable(Instant::now()),
+        };
         let (fault, reason) = match contact.failure() {
             _ if self.is_cut() => (None, Some(ConnectionError::Cut.to_string())),
             Some((fault, text)) if is_reachable == Some(false) => (*fault, Some(text.clone())),

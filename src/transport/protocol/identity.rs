@@ -30,6 +30,9 @@ pub(crate) const DIALECT: &str = "X-Raftwire-Dialect";
 /// Names the group of a posted message or snapshot, in hex. Without it, the group is 0.
 pub(crate) const GROUP: &str = "X-Raftwire-Group";
 
+/// The path at which a member says that it is up, and learns whether its peer wants streams.
+pub(crate) const ARRIVAL_PATH: &str = "/raftwire/arrival";
+
 /// The path and the protocol of a connection for calls.
 pub(crate) const CALLS_PATH: &str = "/raftwire/calls";
 pub(crate) const CALLS_PROTOCOL: &str = "raftwire-calls";

@@ -11,9 +11,10 @@
 #[cfg(feature = "etcd-2")]
 use super::identity::RAFT_TERM;
 use super::identity::{
-    CALL_BYTES_MAX, CALLS_PATH, CALLS_PROTOCOL, CLUSTER_ID, COMPRESSION, DIALECT, DUPLEX_PROTOCOL,
-    GREETING, GROUP, Identity, MIN_CLUSTER_VERSION, PEER_URLS, PROCESS, PUSH_PREFIX, PUSH_PROTOCOL,
-    RAFT_TO, SERVER_FROM, SERVER_VERSION, ZSTD, read_call_bytes_max, read_version,
+    ARRIVAL_PATH, CALL_BYTES_MAX, CALLS_PATH, CALLS_PROTOCOL, CLUSTER_ID, COMPRESSION, DIALECT,
+    DUPLEX_PROTOCOL, GREETING, GROUP, Identity, MIN_CLUSTER_VERSION, PEER_URLS, PROCESS,
+    PUSH_PREFIX, PUSH_PROTOCOL, RAFT_TO, SERVER_FROM, SERVER_VERSION, ZSTD, read_call_bytes_max,
+    read_version,
 };
 use super::snapshot_part::{PartHead, PartKind, SNAPSHOT};
 use super::stream_codec::StreamCodec;
@@ -82,6 +83,11 @@ pub(crate) fn calls_request(
     let limit = (CALL_BYTES_MAX, &*bytes_max.to_string());
     let headers = [("Connection", "Upgrade"), ("Upgrade", CALLS_PROTOCOL), limit];
     request_head(identity, &format!("GET {CALLS_PATH}"), &headers, Some(to), url).into_bytes()
+}
+
+/// Returns the request that tells member `to` that this member is up.
+pub(crate) fn arrival_request(identity: &Identity, to: MemberId, url: &PeerUrl) -> Vec<u8> {
+    request_head(identity, &format!("GET {ARRIVAL_PATH}"), &[], Some(to), url).into_bytes()
 }
 
 /// Returns the request for a peer's time.

@@ -75,6 +75,8 @@ pub enum ConnectionError {
     ///
     /// A stream through a [proxy](crate::transport::Proxies) also ends so, once direct dials work.
     Replaced,
+    /// This member has ended the stream, because it has had no message for the peer. The next message opens a new one.
+    Idle,
     /// The stream cannot carry the next message, so this member ended it.
     ///
     /// Encoding the message panicked, or the stream is one of etcd 2 and the message has a new term.
@@ -156,6 +158,7 @@ impl fmt::Display for ConnectionError {
             Self::Closed => f.write_str("closed by the peer"),
             Self::UnexpectedBytes => f.write_str("the peer sent unexpected bytes"),
             Self::Replaced => f.write_str("replaced by a newer connection"),
+            Self::Idle => f.write_str("there are no messages for the peer"),
             Self::Aborted => f.write_str("the stream cannot carry the next message"),
             Self::Stopped => f.write_str("stopped"),
             Self::Canceled => f.write_str("the snapshot was canceled"),
@@ -230,7 +233,12 @@ impl ConnectionError {
             Self::Decode(error) => error.fault(),
             Self::Panicked | Self::Aborted => Fault::Caller,
             Self::Snapshot(_) => Fault::Local,
-            Self::Replaced | Self::Stopped | Self::Canceled | Self::Moved | Self::Cut => {
+            Self::Replaced
+            | Self::Idle
+            | Self::Stopped
+            | Self::Canceled
+            | Self::Moved
+            | Self::Cut => {
                 return None;
             }
         })

@@ -11,7 +11,7 @@ pub struct PeerStatus {
     ///
     /// A peer that this member cannot dial is unreachable, even if it has opened streams. Snapshots and calls need a dial.
     ///
-    /// `None` means unknown: the member is no peer, or its first dial has not ended.
+    /// `None` means unknown: the member is no peer, its first dial has not ended, or it [rests](crate::transport::Transport::add_peer).
     ///
     /// A peer on the old network is reachable while its server answers on the shared port. A dial cannot tell if raftwire has a
     /// separate port, or if the old server gives no answer. The value is then `None`, or `Some(false)` if the peer has had

@@ -90,6 +90,8 @@ struct State {
     silent_for: Option<Duration>,
     /// Whether the last connection ended because the peer moved.
     has_moved: bool,
+    /// Whether the last connection has ended because it had no messages.
+    was_idle: bool,
     lanes: [Lane; 2],
     urgent_in_a_row: u32,
     /// Unused batches. The most recently used one is last.

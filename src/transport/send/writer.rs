@@ -161,6 +161,7 @@ impl<'a> StreamWriter<'a> {
         let is_detached = matches!(
             error,
             ConnectionError::Replaced
+                | ConnectionError::Idle
                 | ConnectionError::Stopped
                 | ConnectionError::Aborted
                 | ConnectionError::ReadTimeout(_)

@@ -11,6 +11,7 @@ mod calls_wire;
 mod cleartext;
 mod compression;
 mod config;
+mod crowds;
 mod delivery;
 mod dialing;
 mod duplex;

@@ -76,12 +76,13 @@ impl<R: Release> Link<R> {
             _ => Lifts::Added,
         };
         let hosts: Vec<_> = routes.values().map(|route| route.host).collect();
-        self.host.directory.follow(self.group, &hosts, lifts);
-        // A voter that has restarted dials the others, so that its leader finds it before the election timeout.
         let is_voter = |id: &R::Id| R::voters(membership).iter().any(|voters| voters.contains(id));
         let voters = || routes.iter().filter(|(id, _)| is_voter(id));
-        *self.voters.lock().unwrap_or_else(PoisonError::into_inner) =
-            voters().map(|(_, route)| route.host).collect();
+        let voting: Vec<_> = voters().map(|(_, route)| route.host).collect();
+        self.host.directory.follow(self.group, &hosts, &voting, lifts);
+        *self.voters.lock().unwrap_or_else(PoisonError::into_inner) = voting;
+        // A voter that has restarted dials the others, so that its leader finds it before the election timeout.
+        // If there are many, the transport keeps connections only with those that need them.
         if voters().any(|(id, _)| member(id) == self.own()) {
             for (id, route) in voters().filter(|(_, it)| !self.host.transport.is_banned(it.host)) {
                 // A call to the node reports the error.

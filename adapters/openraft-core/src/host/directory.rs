@@ -63,6 +63,8 @@ struct Known {
     named: HashMap<GroupId, String>,
     /// The groups whose membership has the node, and whether this host belongs to them too.
     groups: HashMap<GroupId, bool>,
+    /// The groups in which both the node and this host vote.
+    votes_in: HashSet<GroupId>,
     /// The groups that have named an address, and are about to report their membership.
     unreported: HashSet<GroupId>,
     /// How many clients of openraft call the node. A leader replicates to a removed node until the removal is committed.
@@ -142,6 +144,7 @@ impl Directory {
             _name: self.names.add(member, node),
             named: HashMap::new(),
             groups: HashMap::new(),
+            votes_in: HashSet::new(),
             unreported: HashSet::new(),
             clients: 0,
             is_added: false,
@@ -271,6 +274,7 @@ impl Directory {
         };
         if let Some(set) = set {
             known.fault = set.err().map(NoRoute::from);
+            self.transport.set_watched(member, !known.votes_in.is_empty());
         }
         let Some(fault) = &known.fault else { return Ok(()) };
         // The node has left its old address, even if the new one is wrong.
@@ -296,10 +300,20 @@ impl Directory {
         }
     }
 
-    /// Takes the hosts of a group's membership. Those that no group needs any more are forgotten.
-    pub(crate) fn follow(&self, group: GroupId, hosts: &[MemberId], lifts: Lifts) {
-        let is_shared = hosts.contains(&self.local);
+    /// Takes the hosts of a group's membership, and those of its voters. Those that no group needs any more are forgotten.
+    pub(crate) fn follow(
+        &self,
+        group: GroupId,
+        hosts: &[MemberId],
+        voters: &[MemberId],
+        lifts: Lifts,
+    ) {
+        let (is_shared, votes) = (hosts.contains(&self.local), voters.contains(&self.local));
         self.nodes().retain(|&member, known| {
+            match votes && voters.contains(&member) {
+                true => known.votes_in.insert(group),
+                false => known.votes_in.remove(&group),
+            };
             let is_named = hosts.contains(&member);
             let before = match is_named {
                 true => known.groups.insert(group, is_shared),
@@ -331,10 +345,11 @@ impl Directory {
     fn tell_need(&self, member: MemberId, known: &mut Known) {
         known.is_remote &= known.is_needed();
         self.transport.set_named(member, known.is_needed());
+        self.transport.set_watched(member, !known.votes_in.is_empty());
     }
 
     pub(crate) fn forget(&self, group: GroupId) {
-        self.follow(group, &[], Lifts::None);
+        self.follow(group, &[], &[], Lifts::None);
         self.nodes().values_mut().for_each(|known| drop(known.named.remove(&group)));
     }
 }

@@ -6,6 +6,7 @@ mod calls;
 pub(crate) mod cluster;
 mod comebacks;
 mod commands;
+mod crowds;
 mod departures;
 mod forwarding;
 pub(crate) mod lines;

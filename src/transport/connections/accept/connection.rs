@@ -13,6 +13,7 @@ use super::snapshot_request::{self, Incoming};
 use crate::MemberId;
 use crate::error::Fault;
 use crate::http::{Body, Headers};
+use crate::transport::connections::arrival;
 use crate::transport::connections::callee::serve_calls;
 use crate::transport::connections::connection_slots::{Evicted, Slot};
 use crate::transport::connections::context::TaskContext;
@@ -321,7 +322,7 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
     /// Reads the body of a request and answers it. Returns `None` if the connection must end.
     async fn answer(&mut self, mut request: Request) -> Option<()> {
         let mut origin = self.context.origin(&request.head.headers, self.is_peer);
-        if request.endpoint != Endpoint::Other {
+        if !matches!(request.endpoint, Endpoint::Other | Endpoint::Arrival) {
             self.is_member = true;
             if let Ok(Origin { named: Some(from), .. }) = origin
                 && !self.context.hear(from, &request.head.headers)
@@ -356,6 +357,7 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
             (Endpoint::Message | Endpoint::Snapshot | Endpoint::SnapshotPart(_), Err(refused)) => {
                 refused
             }
+            (Endpoint::Arrival, _) => arrival::answer(context, &request.head.headers),
             _ => self.answer_other(&mut request).await,
         };
         if !request.body.is_over() {

@@ -18,8 +18,8 @@ use crate::transport::StreamKind;
 use crate::transport::connections::remotes::sender;
 use crate::transport::peer::contact::Membership;
 use crate::transport::protocol::identity::{
-    CALLS_PATH, CALLS_PROTOCOL, DIALECT, GREETING, Identity, MIN_CLUSTER_VERSION, PUSH_PREFIX,
-    PUSH_PROTOCOL, RAFT_TO, SERVER_VERSION, read_call_bytes_max, read_version,
+    ARRIVAL_PATH, CALLS_PATH, CALLS_PROTOCOL, DIALECT, GREETING, Identity, MIN_CLUSTER_VERSION,
+    PUSH_PREFIX, PUSH_PROTOCOL, RAFT_TO, SERVER_VERSION, read_call_bytes_max, read_version,
 };
 use crate::transport::protocol::response::HttpResponse;
 use crate::transport::protocol::snapshot_part::PartKind;
@@ -42,6 +42,8 @@ pub(super) enum Endpoint {
     SnapshotPart(PartKind),
     /// `GET /raftwire/calls`: a connection for the calls of the member `from`, which has this limit.
     Calls { from: MemberId, bytes_max: usize },
+    /// `GET /raftwire/arrival`: the sender is up.
+    Arrival,
     /// `/raft/probing`.
     Probe,
     /// Everything else, which the embedder may answer.
@@ -62,6 +64,7 @@ pub(super) fn route(
         "/raft" => Endpoint::Message,
         "/raft/snapshot" => Endpoint::Snapshot,
         "/raft/probing" => return Ok(Endpoint::Probe),
+        ARRIVAL_PATH if identity.dialect.is_some() => Endpoint::Arrival,
         CALLS_PATH => {
             return check_calls(request, identity, membership)
                 .map_err(|refused| refused.with_cluster(identity));
@@ -80,7 +83,7 @@ pub(super) fn route(
             (None, None) => return Ok(Endpoint::Other),
         },
     };
-    check_method(request, "POST")?;
+    check_method(request, if endpoint == Endpoint::Arrival { "GET" } else { "POST" })?;
     check_sender(request, identity)
         .and_then(|()| check_dialect(request, identity))
         .and_then(|()| check_receiver(request, identity))

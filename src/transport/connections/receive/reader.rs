@@ -46,7 +46,9 @@ impl<M: TransportMessage> StreamReader<M> {
     pub(crate) async fn run(self) {
         let Self { context, peer, kind } = &self;
         let (codec, mut upgrade) = (context.identity.codec(*kind), Upgrade::default());
-        while !peer.is_closed() {
+        let is_open =
+            |peer: &Peer| (peer.is_closed() || !peer.is_resting()).then(|| !peer.is_closed());
+        while peer.until(is_open).await {
             self.await_lull().await;
             let (url, mut wakes, pushed) = {
                 let contact = peer.contact();
@@ -85,6 +87,11 @@ impl<M: TransportMessage> StreamReader<M> {
                         error => error,
                     };
                     let is_gone = peer.contact().stream_failed(*kind, url.as_ref(), &error);
+                    if let (ConnectionError::UnknownMember, Some(_)) =
+                        (&error, context.identity.dialect)
+                    {
+                        peer.contact().turned_away(Instant::now());
+                    }
                     if context.peers.detection.is_on() {
                         peer.contact().expect_old(*kind, &error, Instant::now());
                     }

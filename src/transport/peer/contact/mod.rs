@@ -12,6 +12,8 @@
 //! | unnamed | a peer that no membership names | always | yes | it is silent for 5 s, or unused for a minute: forgotten |
 //! | banned | the embedder has removed it | never | no, it gets 410 | the embedder adds or forgets it |
 //!
+//! A peer that gets no messages may rest, and is not dialed meanwhile. `api/resting.rs` has those rules.
+//!
 //! In each state but the first and the last, the member also has:
 //!
 //! | part | answers | file |
@@ -127,6 +129,10 @@ pub(crate) struct Contact {
     last_urls: [Option<PeerUrl>; 2],
     /// Whether a stream from the peer has opened since the peer was last found silent.
     was_heard: bool,
+    /// Whether the peer has no room for this member, and neither has anything for the other.
+    is_unwanted: bool,
+    /// How many requests without a stream the peer has sent.
+    requests: u64,
     active_since: Option<Instant>,
     disconnections: u64,
     reach: Reach,
@@ -149,6 +155,8 @@ impl Contact {
             readers: Default::default(),
             last_urls: Default::default(),
             was_heard: false,
+            is_unwanted: false,
+            requests: 0,
             active_since: None,
             disconnections: 0,
             reach: Reach::default(),
@@ -178,6 +186,15 @@ impl Contact {
     /// Records the addresses that the member had when it was banned.
     pub(crate) fn add_former_urls(&mut self, urls: Vec<PeerUrl>) {
         self.addresses.add_former(urls);
+    }
+
+    /// Forgets what the dials have found, because this member has stopped dialing the peer.
+    pub(crate) fn forget_reach(&mut self) {
+        (self.reach.failure, self.reach.has_dialed, self.is_unwanted) = (None, false, false);
+        self.reach.failed_urls.clear();
+        self.active_since = self.active_since.filter(|_| self.hears());
+        self.last_urls = Default::default();
+        StreamKind::ALL.into_iter().for_each(|kind| self.pauses.reset(kind));
     }
 
     /// Returns what to do about the changes since the last call.
@@ -274,7 +291,7 @@ impl Contact {
     /// streams, but only once. Otherwise a peer that can only dial would lose its streams again and again.
     pub(crate) fn unreached(&mut self, error: &ConnectionError) {
         let silence = silence(error);
-        let hears = self.count(Role::Dialed) + self.count(Role::Pushed) > 0;
+        let hears = self.hears();
         let works = hears || (self.count(Role::Outgoing) > 0 && silence.is_none());
         if !works && self.active_since.take().is_some() {
             self.disconnections += 1;
@@ -291,11 +308,19 @@ impl Contact {
         error: &ConnectionError,
     ) -> bool {
         self.unreached(error);
-        self.reach.has_dialed = false;
+        (self.reach.has_dialed, self.is_unwanted) = (false, false);
         url.inspect(|url| self.skip(url));
         self.verdict.frozen_since.take_if(|_| is_refusal(error));
         let last = &mut self.last_urls[kind as usize];
         is_refusal(error) && last.take_if(|last| Some(&*last) == url).is_some()
+    }
+
+    /// Records that a peer with a dialect has refused a stream, because it does not know this member.
+    ///
+    /// Such a peer has no room for more strangers. It makes room when a message comes, and dials when it has one itself. Both
+    /// are signs of life. So an idle member waits for one.
+    pub(crate) fn turned_away(&mut self, now: Instant) {
+        self.is_unwanted = self.silent_for(now) >= self.pauses.redial.wait_max;
     }
 
     /// Keeps the pause short while a peer restarts, during a switch.
@@ -324,7 +349,7 @@ impl Contact {
 
     /// Returns the pause before the next dial of a stream.
     pub(crate) fn next_pause(&mut self, kind: StreamKind) -> Duration {
-        self.pauses.next(kind)
+        if self.is_unwanted { Duration::MAX } else { self.pauses.next(kind) }
     }
 
     /// Lets the next dial of a stream follow at once.
@@ -404,6 +429,7 @@ impl Contact {
         if self.is_superseded(process) {
             return;
         }
+        self.requests += 1;
         let is_other = process.zip(self.process()).is_some_and(|(one, other)| one != other);
         self.effects.has_changed |=
             is_other && self.count(Role::Dialed) > 0 && self.occupant.doubt();
@@ -418,9 +444,10 @@ impl Contact {
     /// Records a new stream. Returns its number among those of its role and kind.
     pub(crate) fn stream_opened(&mut self, role: Role, kind: StreamKind, now: Instant) -> u64 {
         let at = kind as usize;
-        let hears = self.count(Role::Dialed) + self.count(Role::Pushed) > 0;
+        let hears = self.hears();
         // An outgoing stream alone shows that the peer is back. The timeout of an earlier dial must not end it.
         self.was_heard = role != Role::Outgoing || hears;
+        self.is_unwanted = false;
         self.open[role as usize][at] += 1;
         self.opened[role as usize][at] += 1;
         self.active_since.get_or_insert(now);
@@ -534,6 +561,24 @@ impl Contact {
 
     pub(crate) const fn is_pushed(&self, kind: StreamKind) -> bool {
         self.open[Role::Pushed as usize][kind as usize] > 0
+    }
+
+    /// See [`turned_away`](Self::turned_away).
+    pub(crate) const fn is_unwanted(&self) -> bool {
+        self.is_unwanted
+    }
+
+    pub(crate) const fn requests(&self) -> u64 {
+        self.requests
+    }
+
+    /// Whether a stream from the peer is open.
+    pub(crate) fn hears(&self) -> bool {
+        self.count(Role::Dialed) + self.count(Role::Pushed) > 0
+    }
+
+    pub(crate) fn has_dialed_stream(&self) -> bool {
+        self.count(Role::Dialed) > 0
     }
 
     pub(crate) fn has_streams(&self) -> bool {

@@ -21,7 +21,7 @@ impl SendQueue {
             return None;
         }
         let replaced = self.detach(&mut state);
-        (state.silent_for, state.has_moved) = (None, false);
+        (state.silent_for, state.has_moved, state.was_idle) = (None, false, false);
         state.connections += 1;
         let number = state.connections;
         let (commits, deferral) = Default::default();
@@ -94,6 +94,15 @@ impl SendQueue {
         wake(writer);
     }
 
+    /// Ends the connection, because it has had no messages for a while.
+    pub(crate) fn end_idle(&self) {
+        let mut state = self.state();
+        state.was_idle = true;
+        let writer = self.detach(&mut state);
+        drop(state);
+        wake(writer);
+    }
+
     /// Detaches the connection and drops its queued messages. Returns the waker of its writer.
     pub(super) fn detach(&self, state: &mut State) -> Option<Waker> {
         let connection = state.connection.take()?;
@@ -123,6 +132,7 @@ impl SendQueue {
         match state.closed {
             Some(_) => ConnectionError::Stopped,
             None if state.connections > number => ConnectionError::Replaced,
+            None if state.was_idle => ConnectionError::Idle,
             None if state.has_moved => ConnectionError::Moved,
             None => state.silent_for.map_or(ConnectionError::Aborted, ConnectionError::ReadTimeout),
         }
