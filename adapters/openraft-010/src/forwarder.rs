@@ -10,7 +10,9 @@ use openraft::storage::RaftStateMachine;
 use openraft::type_config::alias::LogIdOf;
 use openraft::{Raft, ReadPolicy};
 use raftwire_openraft_core::BoxError;
-use raftwire_openraft_core::internal::{Answers, BoxFuture, Local, NotWritten, ReadMark, Written};
+use raftwire_openraft_core::internal::{
+    Answers, BoxFuture, Local, NotWritten, ReadMark, STOPPED, Written,
+};
 
 raftwire_openraft_core::define_forwarder!(Ten, RaftTypes);
 
@@ -21,13 +23,13 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Own<C, S> {
     fn check_running(&self) -> Result<(), NotWritten> {
         match &self.0.metrics().borrow_watched().running_state {
             Ok(()) => Ok(()),
-            Err(_) => Err(NotWritten::Refused(NotWritten::STOPPED.to_owned())),
+            Err(_) => Err(NotWritten::Refused(STOPPED.to_owned())),
         }
     }
 }
 
 fn stopped<E>(_: E) -> NotWritten {
-    NotWritten::Unknown(NotWritten::STOPPED.to_owned())
+    NotWritten::Unknown(STOPPED.to_owned())
 }
 
 fn not_written<C: RaftTypes>(error: ClientWriteError<C>) -> NotWritten {
@@ -97,7 +99,7 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Local<Ten<C>, C::R> for Own<C, S> {
             match self.0.get_read_linearizer(ReadPolicy::ReadIndex).await {
                 Ok(linearizer) => Ok(Some(linearizer.read_log_id().log_id().clone())),
                 Err(RaftError::APIError(error)) => Err(error.into()),
-                Err(_) => Err(NotWritten::STOPPED.into()),
+                Err(_) => Err(STOPPED.into()),
             }
         })
     }

@@ -6,7 +6,9 @@ use openraft::error::RaftError;
 use openraft::impls::OneshotResponder;
 use openraft::{LogId, Raft, ServerState};
 use raftwire_openraft_core::BoxError;
-use raftwire_openraft_core::internal::{Answers, BoxFuture, Local, NotWritten, ReadMark, Written};
+use raftwire_openraft_core::internal::{
+    Answers, BoxFuture, Local, NotWritten, ReadMark, STOPPED, Written,
+};
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use tokio::sync::Mutex;
 
@@ -45,7 +47,7 @@ fn unknown(error: impl ToString) -> NotWritten {
 fn text<I: openraft::NodeId>(error: RaftError<I, impl ToString>) -> String {
     match error {
         RaftError::APIError(error) => error.to_string(),
-        RaftError::Fatal(_) => NotWritten::STOPPED.to_owned(),
+        RaftError::Fatal(_) => STOPPED.to_owned(),
     }
 }
 
@@ -86,7 +88,7 @@ impl<C: RaftTypes<Responder = OneshotResponder<C>>> Local<Nine<C>, C::R> for Own
             }
             for receiver in receivers {
                 let written = async { receiver?.await.ok() }.await;
-                let written = written.ok_or_else(|| unknown(NotWritten::STOPPED));
+                let written = written.ok_or_else(|| unknown(STOPPED));
                 answer(written.and_then(|it| it.map(|it| (it.log_id, it.data)).map_err(unknown)));
             }
         })

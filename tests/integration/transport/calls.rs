@@ -12,6 +12,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
 type CallResult = Result<Bytes, CallError>;
+pub(super) type Sink = Arc<dyn Fn(u64, Result<Bytes, (CallErrorKind, bool)>) + Send + Sync>;
 
 /// Calls member 2 in a task, without a deadline.
 pub(super) fn call(from: &Member, name: &'static str, request: Bytes) -> JoinHandle<CallResult> {
@@ -220,8 +221,7 @@ async fn ordered_calls_keep_their_order_and_a_withdrawn_one_never_arrives() {
         call.answer(Ok(call.request.len().to_string().into()));
     });
     let (sender, mut answers) = tokio::sync::mpsc::unbounded_channel();
-    let sink: Arc<dyn Fn(u64, Result<Bytes, (CallErrorKind, bool)>) + Send + Sync> =
-        Arc::new(move |token, answer| sender.send((token, answer.unwrap())).unwrap());
+    let sink: Sink = Arc::new(move |token, answer| sender.send((token, answer.unwrap())).unwrap());
     let to = (MemberId(2), GroupId(0));
     let sizes = [3 << 20, 2 << 20, 1].into_iter().chain(9000..9600).chain([20_000, 2, 17_000]);
     let mut calls = Vec::from_iter(sizes.map(|len: u64| {

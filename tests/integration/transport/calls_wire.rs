@@ -1,6 +1,6 @@
 //! The bytes of calls, against a scripted caller or callee.
 
-use super::calls::{Hold, body, call, echo, failure};
+use super::calls::{Hold, Sink, body, call, echo, failure};
 use super::support::*;
 
 const REQUEST: &str = "GET /raftwire/calls HTTP/1.1\r\nConnection: Upgrade\r\n\
@@ -96,6 +96,61 @@ async fn answers_that_are_ready_together_take_one_write() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn ordered_calls_that_begin_together_take_one_write() {
+    let script = Script::of(RESPONSE, []).then_always(AcceptAll);
+    let one = Member::on_sockets(default_config(1), vec![script.socket()]);
+    one.transport.add_remote(MemberId(2), &[url("two")]).unwrap();
+    let (to, sink): (_, Sink) = ((MemberId(2), raftwire::GroupId(0)), Arc::new(|_, _| {}));
+    let begin = |token| one.transport.begin_ordered_call(to, "echo", "hi".into(), (&sink, token));
+    begin(0).unwrap();
+    settle().await;
+    let before = (script.calls().len(), script.written().len());
+    for token in 1..=1000 {
+        begin(token).unwrap();
+    }
+    settle().await;
+    let writes = script.calls().len() - before.0;
+    assert_eq!((writes, script.written().len() - before.1), (1, 1000 * hex(ECHO).len()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_ordered_call_on_an_older_connection_is_refused() {
+    let member = Member::with_peer();
+    member.transport.answer_ordered_calls("echo", |call| call.answer(Ok(call.request.clone())));
+    let (mut older, mut newer) = (caller_of(&member).await, caller_of(&member).await);
+    assert_eq!(exchange(&mut older, &hex(ECHO)).await, hex(ECHOED));
+    assert_eq!(exchange(&mut newer, &hex(ECHO)).await, hex(ECHOED));
+    assert_eq!(exchange(&mut older, &hex(ECHO)).await, hex("02 0000000000000001 00000000 04"));
+}
+
+/// Release 0.1.6 knows no spare lanes, and ignores the offer.
+#[tokio::test(start_paused = true)]
+async fn a_spare_lane_is_used_only_after_the_offer() {
+    const OFFER: &str = "04 0000000000000000";
+    for is_offered in [false, true] {
+        let member = Member::with_peer();
+        member.transport.answer_ordered_calls("echo", |call| {
+            call.answer(Ok(vec![0xaa; usize::from(call.request[1]) << 10].into()));
+        });
+        let mut caller = caller_of(&member).await;
+        if is_offered {
+            assert_eq!(exchange(&mut caller, &hex(OFFER)).await, hex(OFFER));
+        }
+        let second = ECHO.replace("0000000000000001", "0000000000000002").replace("6869", "6814");
+        let answers = exchange(&mut caller, &hex(&format!("{ECHO} {second}"))).await;
+        let spare = hex("06 02 00000000000000");
+        assert!(answers.len() > 125 << 10);
+        assert_eq!(answers.windows(spare.len()).any(|it| it == spare), is_offered);
+    }
+
+    let (one, mut callee) = member_and_callee();
+    let _calls = [20 << 10, 100 << 10].map(|len| call(&one, "", vec![0xaa; len].into()));
+    callee.head().await;
+    let requests = exchange(&mut callee, RESPONSE.as_bytes()).await;
+    assert!(requests.len() > 120 << 10 && !requests.contains(&6));
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_callee_refuses_an_invalid_head() {
     let member = Member::with_peer();
     for (valid, invalid, status) in [
@@ -129,6 +184,7 @@ async fn the_callee_closes_the_connection_after_an_invalid_frame() {
     let begun = format!("01 0000000000000001 00004001 0000000000000000 00 {}", "00".repeat(16384));
     for (frames, reason) in [
         ("05", "a frame has an unknown type"),
+        ("06 03", "no body begins in a spare lane"),
         ("03 01", "a piece belongs to no call"),
         ("03 ff", "a piece belongs to no call"),
         ("01 0000000000000001 01000001", "a body is longer than the agreed limit"),

@@ -6,11 +6,10 @@
 
 use super::line::{Checked, Command, Target};
 use super::{Local, NotWritten, Shared, Written, catch_panic, detach, lock};
-use crate::format::BoxError;
+use crate::format::SPARES;
 use crate::wire::forwarded::Answer;
 use crate::wire::one_line;
 use crate::wire::release::Release;
-use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use prost::Message;
@@ -198,20 +197,17 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
 
     fn answer_call(&self, call: &Call, written: Written<R::LogId, T>) {
         let answer = match written {
-            Ok((log_id, response)) => {
-                catch_panic(|| self.link.codec.written(&log_id, self.encode_response(&response)?))
-            }
+            Ok((log_id, response)) => catch_panic(|| {
+                let response = SPARES.encoder(self.responses).encode_checked(&response);
+                let response =
+                    response.map_err(|it| format!("cannot encode the response: {it}"))?;
+                self.link.codec.written(&log_id, response)
+            }),
             Err(NotWritten::Refused(reason)) => Ok(Answer::refused(reason, false)),
             Err(NotWritten::Invalid(reason)) => Ok(Answer::refused(reason, true)),
             Err(NotWritten::Unknown(reason)) => Err(reason.into()),
         };
         let answer = answer.map(|it| self.allocate(it.encoded_len(), |out| it.encode_raw(out)));
         call.answer(answer.map_err(|error| error.to_string()));
-    }
-
-    /// Encodes a response with the check of a command, so that it cannot arrive changed.
-    fn encode_response(&self, response: &T) -> Result<Bytes, BoxError> {
-        let checked = self.responses.for_leader(response);
-        Ok(checked.map_err(|it| it.text.replacen("the command", "the response", 1))?)
     }
 }

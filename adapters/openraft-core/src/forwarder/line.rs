@@ -226,28 +226,21 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
                 Err(Failure::Final(Error::of_call(&target.leader, &kind, false)))
             }
             (None, _) => {
-                match self.intake.send(Request { owner: Owner::Own(number, target), copy }) {
-                    Ok(()) => Ok(State::Queued),
-                    Err(_) => {
-                        Err(Failure::Final(Error::local(ErrorKind::Stopped, super::NO_RUNTIME)))
-                    }
+                let sent = self.intake.send(Request { owner: Owner::Own(number, target), copy });
+                sent.map(|()| State::Queued).map_err(|_| Failure::Final(Error::stopped()))
+            }
+            (Some(route), Command::Encoded(bytes)) => host
+                .transport
+                .begin_ordered_call(route, WRITE, bytes.clone(), (&self.sink, number))
+                .map(State::Called)
+                .map_err(|it| self.call_failure(&target, (it, false))),
+            (Some(_), Command::Plain(command)) => match self.encode(command) {
+                Ok(bytes) => {
+                    write.command = Command::Encoded(bytes);
+                    return self.send(line, number, target, None, now);
                 }
-            }
-            (Some(route), command) => {
-                let bytes = match command {
-                    Command::Plain(command) => self.encode(command).map_err(Failure::Final),
-                    Command::Encoded(bytes) => Ok(bytes.clone()),
-                };
-                bytes.and_then(|bytes| {
-                    let id = host.transport.begin_ordered_call(
-                        route,
-                        WRITE,
-                        bytes,
-                        (&self.sink, number),
-                    );
-                    id.map(State::Called).map_err(|it| self.call_failure(&target, (it, false)))
-                })
-            }
+                Err(error) => Err(Failure::Final(error)),
+            },
         };
         match state {
             Ok(state) => line.set(number, state),
@@ -255,13 +248,9 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
         }
     }
 
-    fn call_failure(
-        &self,
-        target: &Target<R>,
-        (kind, may_have_run): (CallErrorKind, bool),
-    ) -> Failure {
+    fn call_failure(&self, target: &Target<R>, (kind, has_run): (CallErrorKind, bool)) -> Failure {
         let (host, inbox) = target.route.unwrap_or((self.link.host.id, self.link.group));
-        let error = self.link.host.transport.call_error(host, WRITE, kind, may_have_run);
+        let error = self.link.host.transport.call_error(host, WRITE, kind, has_run);
         if host == self.link.host.id && matches!(error.kind, CallErrorKind::UnknownPeer) {
             let reason = self.link.host.groups.forwarded(inbox).err();
             let reason = reason.as_deref().unwrap_or("its group has a newer network: use that one");
@@ -290,17 +279,12 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
 
     /// Takes the result of this node's raft.
     pub(super) fn written(&self, number: u64, written: Written<R::LogId, T>) {
+        use {Failure::*, NotWritten::*};
         self.end(&mut lock(&self.line), number, |target| match written {
             Ok((log_id, response)) => Ok(Outcome::Written(log_id, response)),
-            Err(NotWritten::Refused(why)) => {
-                Err(Failure::Passing(Error::unavailable(&target.leader, why)))
-            }
-            Err(NotWritten::Invalid(why)) => {
-                Err(Failure::Final(Error::invalid(&target.leader, why)))
-            }
-            Err(NotWritten::Unknown(why)) => {
-                Err(Failure::Final(Error::failed(&target.leader, why)))
-            }
+            Err(Refused(why)) => Err(Passing(Error::unavailable(&target.leader, why))),
+            Err(Invalid(why)) => Err(Final(Error::invalid(&target.leader, why))),
+            Err(Unknown(why)) => Err(Final(Error::failed(&target.leader, why))),
         });
     }
 

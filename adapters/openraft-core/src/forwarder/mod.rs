@@ -52,8 +52,6 @@ const PAUSE_MAX: Duration = Duration::from_millis(50);
 const SHARED_BYTES_MAX: usize = 2 << 10;
 const BLOCK_BYTES: usize = 8 << 10;
 
-const NO_RUNTIME: &str = "the runtime of the host has ended";
-
 /// The raft of this node, whose responses are of type `T`.
 #[doc(hidden)]
 pub trait Local<R: Release, T>: Send + Sync {
@@ -103,11 +101,6 @@ pub enum NotWritten {
     Invalid(String),
     /// Another leader may still commit the command.
     Unknown(String),
-}
-
-impl NotWritten {
-    /// Replaces the text of openraft's `Fatal`, which may quote the values in an error of the store.
-    pub const STOPPED: &str = "its raft has stopped: the log of that node tells why";
 }
 
 /// The inside of the `Forwarder` of each adapter, which documents the methods.

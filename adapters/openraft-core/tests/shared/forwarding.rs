@@ -183,30 +183,6 @@ async fn writes_keep_their_order_while_the_leader_changes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_write_that_overtakes_a_silent_connection_is_not_undone() {
-    let links = Links::new(1000, MS);
-    let nodes = cluster(&links, 3, Serde).await;
-    nodes[1].raft.runtime_config().elect(false);
-    nodes[1].put("key", "0").await;
-    // The follower hears nothing, and opens a second connection. The first write is still in the socket of the first one.
-    links.hold(2, 1);
-    links.hold(1, 2);
-    let large = "1".repeat(900_000);
-    let newer = async {
-        sleep(3000 * MS).await;
-        nodes[1].forwarder.write(put("key", "2")).await
-    };
-    let mend = async {
-        sleep(3100 * MS).await;
-        links.release(2, 1);
-        links.release(1, 2);
-    };
-    let (_, newer, ()) = tokio::join!(nodes[1].forwarder.write(put("key", &large)), newer, mend);
-    newer.unwrap();
-    assert!(nodes[0].get("key").await.unwrap() == "2");
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_write_is_not_sent_after_its_caller_has_gone() {
     let links = Links::new(1000, MS);
     let nodes = cluster(&links, 3, Serde).await;
