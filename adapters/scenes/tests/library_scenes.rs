@@ -54,6 +54,26 @@ fn raft_rs_gets_a_large_entry_over_a_slow_link_without_many_copies() {
 }
 
 #[test]
+fn writes_that_are_repeated_while_the_leader_is_dead_are_applied_once() {
+    scenes(&["repeated-writes"]);
+}
+
+#[test]
+fn a_write_that_was_given_up_replaces_no_newer_value() {
+    scenes(&["newer-values"]);
+}
+
+#[test]
+fn a_burst_keeps_its_order_during_a_slow_sync_and_with_mixed_sizes() {
+    scenes(&["burst-in-stall", "mixed-burst"]);
+}
+
+#[test]
+fn small_writes_do_not_wait_for_a_large_answer() {
+    scenes(&["large-answer"]);
+}
+
+#[test]
 fn a_node_that_finds_itself_behind_the_name_of_a_peer_tries_the_next_address() {
     scenes(&["faults-210"]);
 }

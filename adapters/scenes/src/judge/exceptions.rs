@@ -1,33 +1,74 @@
 //! The cases in which raftwire is clearly worse in a figure, and is right to be.
 //!
-//! Each case is counted in the report, and listed in `docs/library-scenes.md`.
+//! Each case names its cause, and allows no more than that cause costs. `docs/library-scenes.md` lists them.
 
+use super::figures::Figure;
 use super::{Outcome, limits, mean};
-use crate::scene::Scene;
+use crate::scene::{Event, Raft, Scene};
 
 /// A figure that is clearly worse.
 pub(super) struct Case<'a> {
-    pub(super) figure: &'static str,
+    pub(super) figure: &'a Figure,
     pub(super) scene: &'a Scene,
     pub(super) ours: &'a [Outcome],
     pub(super) theirs: &'a [Outcome],
 }
 
+/// Returns what the cause costs in the figure of a case, if the exception applies.
+type Cost = fn(&Case<'_>) -> Option<f64>;
+
+const EXCEPTIONS: [(&str, Cost); 3] =
+    [("handshakes", handshakes), ("larger log", larger_log), ("purged log", purged_log)];
+
 impl Case<'_> {
-    /// Returns the name of the exception that covers this case.
+    /// Returns the name of an exception that explains this case alone.
     pub(super) fn exception(&self) -> Option<&'static str> {
-        match self.figure {
-            "bytes" if self.is_due_to_handshakes() => Some("handshakes"),
-            _ => None,
-        }
+        let (our, their) = (mean(self.ours, self.figure.of), mean(self.theirs, self.figure.of));
+        let explains = |cost: f64| !self.figure.margin.is_exceeded(our - cost, their, self.scene);
+        EXCEPTIONS.iter().find(|(_, cost)| cost(self).is_some_and(explains)).map(|it| it.0)
     }
 
-    /// raftwire has more connections than tonic, so that a large message delays no heartbeat. With TLS, each costs a handshake.
-    fn is_due_to_handshakes(&self) -> bool {
-        let reunions =
-            u64::from(self.scene.has_tls) * self.scene.restarts() * (self.scene.nodes - 1);
-        let bytes = reunions * limits::HANDSHAKES_PER_PEER * limits::HANDSHAKE_BYTES;
-        let [our, their] = [self.ours, self.theirs].map(|runs| mean(runs, |it| it.sent_bytes));
-        !limits::BYTES.is_exceeded(our, their + bytes as f64, self.scene)
+    /// Returns by how much our mean exceeds that on tonic.
+    fn more(&self, figure: fn(&Outcome) -> u64) -> f64 {
+        mean(self.ours, figure) - mean(self.theirs, figure)
+    }
+
+    fn transfer_ms(&self, bytes: f64) -> f64 {
+        bytes * 1000.0 / self.scene.slowest_link().bytes_per_second as f64
+    }
+}
+
+/// raftwire has more connections than tonic, so that a large message delays no heartbeat. With TLS, each costs a handshake.
+fn handshakes(case: &Case<'_>) -> Option<f64> {
+    let reunions = case.scene.restarts() * (case.scene.nodes - 1);
+    (case.figure.name == "bytes" && case.scene.has_tls)
+        .then(|| (reunions * limits::HANDSHAKES_PER_PEER * limits::HANDSHAKE_BYTES) as f64)
+}
+
+/// Large writes fail on tonic, and commit on raftwire. So only our nodes have to fetch them, once each.
+fn larger_log(case: &Case<'_>) -> Option<f64> {
+    let bytes = case.more(|it| it.large_bytes);
+    match case.figure.name {
+        "bytes" => Some(bytes * (case.scene.nodes + case.scene.joins()) as f64),
+        "catching up" => Some(case.transfer_ms(bytes)),
+        _ => None,
+    }
+}
+
+/// The application purges the log while a follower is down. openraft delays the purge until an append to that follower
+/// has failed. On tonic, that call may hang in a slow name lookup until the follower is back, which then needs no snapshot.
+fn purged_log(case: &Case<'_>) -> Option<f64> {
+    let Scene { raft, events, state_bytes, read_ms, install_ms, .. } = case.scene;
+    let purges = events.iter().any(|it| matches!(it, Event::Backlog { compacts: true, .. }));
+    if *raft == Raft::RaftRs || !purges || case.scene.lookup_ms() == 0 {
+        return None;
+    }
+    let snapshots = case.more(|it| it.snapshots).min(case.scene.groups as f64);
+    let bytes = snapshots * *state_bytes as f64;
+    let ms = case.transfer_ms(bytes) + snapshots.min(1.0) * (read_ms + install_ms) as f64;
+    match case.figure.name {
+        "bytes" => Some(bytes),
+        "catching up" => Some(ms),
+        _ => None,
     }
 }

@@ -37,12 +37,13 @@ pub(crate) fn judge(scene: &Scene, ours: &[Outcome], theirs: &[Outcome]) -> Verd
     }
     let mut exceptions = Vec::new();
     // A run that stays down ends early, so its figures say nothing.
-    for Figure { name, of, margin } in FIGURES.iter().filter(|_| our_down.or(their_down).is_none())
+    for figure @ Figure { name, of, margin } in
+        FIGURES.iter().filter(|_| our_down.or(their_down).is_none())
     {
         let (our, their) = (mean(ours, *of), mean(theirs, *of));
         if margin.is_exceeded(our, their, scene) {
             let text = format!("{name}: {our:.1}, and {their:.1} on tonic");
-            match (Case { figure: name, scene, ours, theirs }).exception() {
+            match (Case { figure, scene, ours, theirs }).exception() {
                 Some(exception) => exceptions.push(format!("{exception}: {text}")),
                 None => findings.push(text),
             }
@@ -125,6 +126,17 @@ mod tests {
         let scene = Scene { install_ms: 7000, ..Scene::named("restarts").unwrap() };
         let ours = Outcome { snapshots: 1, catch_up_ms: 7000, ..sound() };
         assert_eq!(judge(&scene, &[ours], &[sound()]).findings.len(), 1);
+    }
+
+    #[test]
+    fn an_exception_allows_only_what_its_cause_costs() {
+        let verdict = |catch_up_ms, snapshots| {
+            let ours = Outcome { catch_up_ms, snapshots, ..sound() };
+            let verdict = judge(&Scene::named("faults-61").unwrap(), &[ours], &[sound()]);
+            (verdict.exceptions.len(), verdict.findings.len())
+        };
+        assert_eq!(verdict(15_500, 1), (1, 0));
+        assert_eq!([verdict(15_500, 0), verdict(17_000, 1), verdict(30_000, 2)], [(0, 1); 3]);
     }
 
     #[test]

@@ -25,8 +25,8 @@ pub(crate) struct Outcome {
     pub(crate) handshakes: u64,
     /// The entries and snapshots, once for each node.
     pub(crate) needed_bytes: u64,
-    /// The data of the applied writes.
-    pub(crate) written_bytes: u64,
+    /// The data of the applied writes that are larger than a steady one.
+    pub(crate) large_bytes: u64,
     /// The snapshots that were installed, or at least sent.
     pub(crate) snapshots: u64,
     pub(crate) duration_ms: u64,
@@ -132,8 +132,8 @@ impl fmt::Display for Outcome {
         write!(f, "lost elections {}, snapshots {}, ", self.lost_elections, self.snapshots)?;
         write!(
             f,
-            "written {}, {} ms, digest {:x}",
-            self.written_bytes, self.duration_ms, self.digest
+            "large bytes {}, {} ms, digest {:x}",
+            self.large_bytes, self.duration_ms, self.digest
         )?;
         self.down.iter().chain(&self.faults()).try_for_each(|text| write!(f, "; {text}"))
     }

@@ -1,6 +1,6 @@
 //! Regression tests: each scene here reproduces a fault that has been fixed.
 
-use super::{Condition, Event, Raft, Scene, Who};
+use super::{Condition, Event, Habit, Raft, Scene, Who};
 use crate::net::Link;
 
 pub(super) fn fixed(name: &str) -> Option<Scene> {
@@ -24,7 +24,31 @@ pub(super) fn fixed(name: &str) -> Option<Scene> {
             let backlog = Event::Backlog { count: 1, bytes: 4 << 20, compacts: false };
             (Raft::RaftRs, Some(Condition::SlowLink { link, is_everywhere: false }), backlog)
         }
+        "repeated-writes" => {
+            let death =
+                Event::Restart { who: Who::Leader, times: 1, down_ms: 8000, loses_power: true };
+            return Some(impatient(Habit::Repeats { after_ms: 500 }, death));
+        }
+        "newer-values" => {
+            let outage = Event::SidecarDown { who: Who::Follower(0), ms: 4000 };
+            return Some(impatient(Habit::MovesOn { after_ms: 3000 }, outage));
+        }
+        "burst-in-stall" => (Raft::RaftRs, None, burst(30, [100 << 10; 2], 26, 800)),
+        "mixed-burst" => (Raft::Openraft010, None, burst(60, [100, 20_000], 0, 0)),
+        "large-answer" => {
+            let link = Link { bytes_per_second: 1 << 20, latency_ms: 2 };
+            let answers = Event::LargeAnswers { at: Who::Follower(0), count: 1, bytes: 4 << 20 };
+            (Raft::Openraft09, Some(Condition::SlowLink { link, is_everywhere: true }), answers)
+        }
         _ => return None,
     };
     Some(Scene { conditions: Vec::from_iter(condition), events: vec![event], ..Scene::plain(raft) })
+}
+
+fn impatient(habit: Habit, event: Event) -> Scene {
+    Scene { habit, events: vec![event], ..Scene::plain(Raft::RaftRs) }
+}
+
+const fn burst(count: u32, sizes: [usize; 2], gap_ms: u64, stall_ms: u64) -> Event {
+    Event::Burst { at: Who::Follower(0), count, sizes, gap_ms, stall_ms }
 }

@@ -252,6 +252,16 @@ impl Scene {
         restarts.sum()
     }
 
+    /// Returns the number of times that a node starts with an empty log in this scene.
+    pub(crate) fn joins(&self) -> u64 {
+        let joins = self.events.iter().map(|event| match *event {
+            Event::Join { .. } | Event::Return { .. } => 1,
+            Event::Visits { count } => u64::from(count),
+            _ => 0,
+        });
+        joins.sum()
+    }
+
     pub(crate) fn patience_ms(&self) -> u64 {
         PATIENCE_MS + 4 * self.transfer_ms()
     }

@@ -54,7 +54,7 @@ impl History<'_> {
         for write in self.writes.iter().rev() {
             let session = (write.node, write.request.group, write.left_ms);
             let end_ms =
-                next_success.entry(session).or_insert(write.left_ms.unwrap_or(self.end_ms));
+                next_success.entry(session).or_insert_with(|| write.left_ms.unwrap_or(self.end_ms));
             if let Some((ms, true)) = write.result {
                 *end_ms = ms.min(*end_ms);
             }

@@ -1,7 +1,7 @@
 //! The phases of a run, and what is measured in each.
 
 use super::history::History;
-use super::{Down, World};
+use super::{Down, WRITE_BYTES, World};
 use crate::judge::{Calm, Group, Outcome, limits};
 use crate::net;
 use crate::scene::{Raft, Scene};
@@ -46,7 +46,8 @@ pub(crate) fn run(scene: Scene, on_raftwire: bool, luck: u64) -> Outcome {
     outcome.groups = world.groups().map(|group| world.group(group)).collect();
     outcome.snapshots = (SNAPSHOTS.get() - snapshots).max(SENT_SNAPSHOTS.get() - sent);
     let landed = history.writes.iter().filter(|it| it.landing.is_some());
-    outcome.written_bytes = landed.map(|it| it.request.bytes as u64).sum();
+    outcome.large_bytes =
+        landed.map(|it| it.request.bytes).filter(|it| *it > WRITE_BYTES).sum::<usize>() as u64;
     if on_raftwire && outcome.down.is_none() {
         outcome.calm = world.calm_down(tasks);
     }
