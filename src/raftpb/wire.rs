@@ -74,6 +74,11 @@ impl Packed {
         Some(Self { bytes: out.into_boxed_slice().into(), dialect })
     }
 
+    /// Takes a message that was encoded in `dialect`.
+    pub(crate) const fn encoded(bytes: Bytes, dialect: Dialect) -> Self {
+        Self { bytes, dialect }
+    }
+
     pub(crate) const fn len(&self) -> usize {
         self.bytes.len()
     }

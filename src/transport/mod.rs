@@ -11,10 +11,10 @@
 //! use raftwire::MemberId;
 //! use raftwire::transport::{Transport, TransportMessage};
 //!
-//! /// Whether the peer is reachable, and keeps up with what this member sends.
+//! /// Whether the peer has not failed, and keeps up with what this member sends.
 //! fn is_healthy<M: TransportMessage>(transport: &Transport<M>, peer: MemberId) -> bool {
 //!     let status = transport.status(peer);
-//!     status.is_reachable == Some(true) && status.waiting.bytes < 16 << 20
+//!     status.is_reachable != Some(false) && status.waiting.bytes < 16 << 20
 //! }
 //! ```
 //!
@@ -75,7 +75,7 @@
 //!                                          (on a connection that the peer dialed)
 //! ```
 //!
-//! Each pair of members has four streams. A member dials each peer twice, to receive its `msgapp` and its
+//! Two members have four streams, unless they [rest](Transport::add_peer). A member dials each peer twice, to receive its `msgapp` and its
 //! `message` stream. It sends on the connections that the peer dialed. `MsgApp` uses the `msgapp` stream, and
 //! all other messages use the `message` stream. While no stream is open, messages are sent as requests, on
 //! connections that this member dials. Snapshots and calls always take such connections. So as with plain RPC, each member

@@ -40,7 +40,7 @@ impl Transport<Message> {
     /// Queues a message of your own type for `peer`. Never blocks.
     ///
     /// The peer's handler gets a [`Message`], and calls [`into_own`](Message::into_own). It gets the messages
-    /// in their order. All else is as for [`send`](Self::send).
+    /// in their order, unless a connection breaks while it still reads earlier ones. All else is as for [`send`](Self::send).
     ///
     /// # Errors
     ///

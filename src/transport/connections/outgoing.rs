@@ -51,6 +51,9 @@ impl Outgoing {
         );
         let Some(writer) = writer.map(|it| it.of_stream(kind, self.is_raftwire)) else { return };
         let mut open = OpenStream::new(context, peer, kind, Role::Outgoing, writer.number());
+        if kind == StreamKind::Message {
+            peer.move_backlog::<M>();
+        }
         // The writer counts its unwritten messages as lost when it is dropped, and `open` then reports them. So
         // declare the writer last, to drop it first.
         let (mut socket, mut writer) = (socket, writer);

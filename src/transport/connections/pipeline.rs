@@ -154,7 +154,7 @@ impl<M: TransportMessage> PipelineWriter<M> {
         Some(member)
     }
 
-    /// Resolves if the peer has opened a stream, while requests to it hang. It then ends the lane of the appends, and the
+    /// Resolves if the peer has opened a stream, while requests to it hang. It then ends the other lanes, and the
     /// caller ends this one.
     ///
     /// The first message on a stream waits for the posted ones. Those may wait for seconds at the peer's last address.
@@ -192,6 +192,7 @@ impl<M: TransportMessage> PipelineWriter<M> {
                 && let First::Right(()) = first(flushed, hangs).await
                 && peer.queue(kind).is_open()
             {
+                peer.pipeline(PipelineLane::Proposal).end_moved();
                 return peer.pipeline(PipelineLane::Append).end_moved();
             }
         }
@@ -270,7 +271,7 @@ impl<M: TransportMessage> Attached<M> {
                 return;
             }
             if let Some(batch) = &self.batch {
-                self.queue().count_lost(batch);
+                self.queue().count_lost(&batch.batch);
             }
             self.report_lost();
         }

@@ -3,6 +3,7 @@
 //! `contact` has all that this member believes about it, and `watch.rs` lets tasks wait for a change of that.
 //! `peers.rs` has the set of all peers. The queues and their writers are in `send`.
 
+mod backlog;
 mod changes;
 pub(crate) mod contact;
 pub(crate) mod detection;
@@ -13,7 +14,7 @@ pub(crate) mod snapshot_places;
 mod status;
 pub(crate) mod watch;
 
-use crate::raftpb::RaftMessage;
+use crate::raftpb::{Dialect, RaftMessage};
 use crate::transport::calls::PeerCalls;
 use crate::transport::net::receipts::Receipts;
 use crate::transport::peer::changes::Changes;
@@ -30,6 +31,7 @@ use crate::transport::report::snapshot_counters::SnapshotCounters;
 use crate::transport::report::stats::{PeerStats, StreamCounters};
 use crate::transport::send::deferral::PAUSE_AFTER_REQUEST;
 use crate::transport::send::{Close, PipelineLane, SendQueue, Sending};
+use crate::transport::settings::own_identity;
 use crate::transport::{MessageClass, PeerUrl, QueueLevel, SendError, StreamKind, TransportConfig};
 use crate::{GroupId, MemberId};
 use std::ops::Add;
@@ -50,6 +52,9 @@ pub(crate) struct Peer {
     /// Announces when the contact changes, and when the peer is cut or closed.
     changes: Changes,
     detection: Arc<Detection>,
+    dialect: Dialect,
+    /// Whether the dialect is one that only raftwire speaks.
+    has_dialect: bool,
     has_groups: bool,
     is_duplex: bool,
     defers_appends: bool,
@@ -146,6 +151,8 @@ impl Peer {
             contact: Mutex::new(Contact::new([config.id, id], urls, config.redial, Instant::now())),
             detection,
             changes: Changes::default(),
+            dialect: config.codec.dialect,
+            has_dialect: own_identity::dialect(config).is_some(),
             has_groups: config.has_groups,
             is_duplex: config.is_duplex,
             snapshot_places: SnapshotPlaces::new(&config.snapshot_limits),
@@ -266,7 +273,10 @@ impl Peer {
             if !queue(way).is_open() {
                 continue;
             }
-            let earlier = if way == *last { None } else { queue(*last).flush() };
+            if way == stream && *last == Way::Pipeline && !is_answer {
+                self.move_lane::<M>(PipelineLane::of(class), &last);
+            }
+            let earlier = if way == *last { None } else { self.after(queue(*last), class) };
             // The end of a burst does not wake the pipeline.
             let sending = Sending {
                 wakes: sending.wakes || way == Way::Pipeline,

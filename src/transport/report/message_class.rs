@@ -78,11 +78,6 @@ impl MessageClass {
         matches!(self, Self::Append | Self::Proposal | Self::Other)
     }
 
-    /// Whether messages of this class may carry the writes of clients.
-    pub(crate) const fn has_requests(self) -> bool {
-        matches!(self, Self::Proposal | Self::Other)
-    }
-
     /// Returns the name in words, such as `append response`.
     #[must_use]
     pub const fn name(self) -> &'static str {

@@ -16,7 +16,7 @@ use crate::transport::MessageClass;
 #[cfg(feature = "compression")]
 use crate::transport::protocol::compression::{PREFIX_BYTES, stored_prefix};
 use crate::transport::report::message_class::ClassCounts;
-use bytes::Buf;
+use bytes::{Buf, Bytes};
 use std::io;
 use std::pin::Pin;
 use tokio::sync::oneshot;
@@ -98,7 +98,7 @@ pub(crate) struct Batch {
 
 /// A batch that waits for earlier messages.
 #[derive(Debug)]
-pub(super) struct After {
+pub(crate) struct After {
     /// Resolves once these messages are written or lost.
     pub(super) flushed: oneshot::Receiver<()>,
     /// Whether the batch leaves after some time, also if these messages still wait.
@@ -106,6 +106,12 @@ pub(super) struct After {
     /// Ends the wait. It starts when the writer first asks for the batch, because `send` may be called outside of
     /// a runtime.
     pub(super) timer: Option<Pin<Box<Sleep>>>,
+}
+
+impl After {
+    pub(crate) const fn new(flushed: oneshot::Receiver<()>, has_limit: bool) -> Self {
+        Self { flushed, has_limit, timer: None }
+    }
 }
 
 impl Batch {
@@ -204,6 +210,15 @@ impl Batch {
         });
         self.buffer.put_framing(CHUNK_END);
         fill_chunk_size(&mut self.buffer, chunk_size, len);
+    }
+
+    /// Takes the only message out of a batch of the pipeline: its group, its class, and the body of its request.
+    pub(crate) fn take_request(&mut self) -> Option<(GroupId, MessageClass, Bytes)> {
+        const HEAD_END: &[u8] = b"\r\n\r\n";
+        let &(group, class, _) = self.groups.first()?;
+        let request = self.buffer.copy_to_bytes(self.buffer.len());
+        let head_bytes = request.windows(HEAD_END.len()).position(|it| it == HEAD_END)?;
+        Some((group, class, request.slice(head_bytes + HEAD_END.len()..)))
     }
 
     pub(crate) fn buffer(&mut self) -> &mut WriteQueue {

@@ -20,7 +20,7 @@ impl PipelineLane {
     pub(crate) const fn of(class: MessageClass) -> Self {
         match class {
             MessageClass::Append => Self::Append,
-            MessageClass::Proposal => Self::Proposal,
+            MessageClass::Proposal | MessageClass::Other => Self::Proposal,
             _ => Self::Control,
         }
     }

@@ -51,7 +51,6 @@ const URGENT_IN_A_ROW_MAX: u32 = 8;
 /// How long a message waits for earlier ones that took another way.
 ///
 /// This keeps the order if both ways work. If the other way hangs, heartbeats must not hang too.
-/// The requests of clients wait until the earlier ones are answered or lost, because raft does not restore their order.
 const AFTER_MAX: Duration = Duration::from_secs(1);
 
 /// If a group has queued this many bytes of appends, its next appends wait behind the messages of other groups.
@@ -234,14 +233,14 @@ impl SendQueue {
         self.send_after(message, class, sending, None)
     }
 
-    /// Queues a message that is not written before `flushed` resolves.
+    /// Queues a message that is not written before the wait `after` is over.
     #[inline]
     pub(crate) fn send_after<M: RaftMessage>(
         &self,
         message: &M,
         class: MessageClass,
         Sending { group, wakes, is_deferred, ignores_limits }: Sending,
-        flushed: Option<oneshot::Receiver<()>>,
+        after: Option<After>,
     ) -> Result<(), SendError> {
         let mut guard = self.state();
         let state = &mut *guard;
@@ -259,7 +258,7 @@ impl SendQueue {
         let lane = &mut state.lanes[lane_index];
         let level = lane.level;
         let is_behind = lane.batches.len() > 1;
-        if flushed.is_some() || lane.batches.back().is_none_or(|batch| batch.is_full()) {
+        if after.is_some() || lane.batches.back().is_none_or(|batch| batch.is_full()) {
             let mut batch = state.spare.pop().unwrap_or_default();
             state.spare_min = state.spare_min.min(state.spare.len());
             let bytes_max = match connection.encoder {
@@ -270,10 +269,7 @@ impl SendQueue {
                 _ => BATCH_BYTES_MAX,
             };
             batch.start(connection.format, bytes_max);
-            if let Some(flushed) = flushed {
-                batch.after =
-                    Some(After { flushed, has_limit: !class.has_requests(), timer: None });
-            }
+            batch.after = after;
             lane.batches.push_back(batch);
             lane.started += 1;
         }
@@ -495,14 +491,27 @@ impl SendQueue {
         Some(flushed)
     }
 
+    /// Takes the batches that the writer of a pipeline has not begun. They count as written.
+    pub(crate) fn take_waiting(&self) -> VecDeque<BoxBatch> {
+        let mut state = self.state();
+        let batches = std::mem::take(&mut state.lanes[URGENT].batches);
+        for batch in &batches {
+            let level = &mut state.lanes[URGENT].level;
+            level.messages -= batch.counts().total();
+            level.bytes -= batch.bytes();
+            state.finish_batch(URGENT, batch);
+        }
+        batches
+    }
+
     /// Takes the losses since the last call.
     pub(crate) fn take_lost(&self) -> Losses {
         std::mem::take(&mut self.state().lost)
     }
 
-    /// Counts the messages of a batch as lost. Pass the batch to [`next`](Self::next) afterwards.
-    pub(crate) fn count_lost(&self, batch: &TakenBatch) {
-        self.state().lost.add(&batch.batch);
+    /// Counts the messages of a batch as lost.
+    pub(crate) fn count_lost(&self, batch: &Batch) {
+        self.state().lost.add(batch);
     }
 
     /// Returns the number and size of the messages that wait or are being written.

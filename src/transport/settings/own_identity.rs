@@ -32,7 +32,7 @@ impl Identity {
 }
 
 /// Returns the name of the dialect, or `None` if etcd can read it.
-const fn dialect(config: &TransportConfig) -> Option<&'static str> {
+pub(crate) const fn dialect(config: &TransportConfig) -> Option<&'static str> {
     match (config.codec.dialect.has_extras(), config.has_groups) {
         (false, false) => None,
         (true, false) => Some("raft-rs"),

@@ -75,10 +75,10 @@ async fn peers_that_exchange_no_messages_cost_no_task_and_no_dial() {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn no_message_is_lost_while_streams_end_and_open_again() {
+/// Starts two of nine members, 100 ms apart.
+fn distant_pair() -> [Member; 2] {
     let links = raftwire_testkit::links::Links::new(100, ms(100));
-    let [one, two] = [1, 2].map(|id| {
+    [1, 2].map(|id| {
         let member = Member::of(config_with(id, |config| {
             own_dialect(config, "unused");
             links.configure(config);
@@ -89,7 +89,27 @@ async fn no_message_is_lost_while_streams_end_and_open_again() {
             member.transport.set_peer_address(MemberId(peer), &address).unwrap();
         }
         member
-    });
+    })
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_to_a_resting_peer_arrives_whole_and_in_order_within_a_few_round_trips() {
+    let proposals = (1..=200).map(proposal);
+    for burst in [Vec::from_iter((0..200).map(heartbeat)), Vec::from_iter(proposals)] {
+        let [one, two] = distant_pair();
+        sleep(ms(20_000)).await;
+        one.send_all(&burst);
+        sleep(ms(400)).await;
+        two.send_all(&[control(MessageType::HEARTBEAT_RESP, 2, 1, 0)]);
+        sleep(ms(1500)).await;
+        assert!(two.recorder.messages() == burst);
+        assert_eq!(one.recorder.losses(), []);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_message_is_lost_while_streams_end_and_open_again() {
+    let [one, two] = distant_pair();
     let sent = Vec::from_iter((0..150).map(heartbeat));
     for (round, message) in (0..).zip(&sent) {
         one.transport.send(message).unwrap();

@@ -151,9 +151,9 @@ async fn proposals_of_any_sizes_keep_their_order_on_a_slow_link() {
     }
 }
 
-/// Without a stream each proposal takes a round trip, so the earlier ones need seconds.
+/// Without a stream each proposal takes a round trip, so the earlier ones would need four seconds.
 #[tokio::test(start_paused = true)]
-async fn proposals_on_a_new_stream_wait_for_all_that_were_posted() {
+async fn proposals_that_wait_to_be_posted_move_to_a_new_stream_in_their_order() {
     let links = Links::new(100, Duration::from_millis(50));
     let [leader, follower] = [1, 2].map(|id| host_on(&links, id));
     let propose = |value| {
@@ -167,9 +167,11 @@ async fn proposals_on_a_new_stream_wait_for_all_that_were_posted() {
     let transport = follower.network.transport();
     let has_streams = |it: &PeerStats| it.streams.iter().all(|stream| stream.is_outgoing_open);
     until(|| transport.peer(MemberId(1)).filter(has_streams)).await;
-    assert!(transport.status(MemberId(1)).waiting.messages > 20);
+    let opened = Instant::now();
+    assert!(transport.peer(MemberId(1)).unwrap().pipeline.written_messages < 20);
     (40..50).for_each(propose);
     for value in 0..50 {
         assert_eq!(leader.message().await.entries[0].data[..], [value]);
     }
+    assert!(opened.elapsed() < Duration::from_millis(300), "{:?}", opened.elapsed());
 }

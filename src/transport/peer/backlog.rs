@@ -1,0 +1,58 @@
+//! Moves the messages that wait in the pipeline to a stream that has opened.
+//!
+//! The pipeline posts one message in each round trip. So the burst that wakes a resting peer, or the proposals of a short
+//! outage, would take seconds there. Later messages would have to wait as long, or overtake them.
+
+use super::{Peer, Way};
+use crate::raftpb::{Packed, RaftMessage};
+use crate::transport::send::batch::After;
+use crate::transport::send::{PipelineLane, SendQueue, Sending};
+use crate::transport::{MessageClass, StreamKind};
+use std::sync::MutexGuard;
+
+impl Peer {
+    /// Call this when the `message` stream to the peer has opened.
+    pub(crate) fn move_backlog<M: RaftMessage>(&self) {
+        for lane in PipelineLane::ALL {
+            self.move_lane::<M>(lane, &self.routes[lane as usize].last_way());
+        }
+    }
+
+    /// The lock of the lane's route keeps new messages behind the moved ones.
+    pub(super) fn move_lane<M: RaftMessage>(&self, lane: PipelineLane, _: &MutexGuard<'_, Way>) {
+        let (posts, stream) = (self.pipeline(lane), self.queue(StreamKind::Message));
+        // Raft repeats appends by itself. In etcd's dialects no peer rests, and a lane has few other messages.
+        let is_wanted = match lane {
+            PipelineLane::Append => false,
+            PipelineLane::Proposal => true,
+            PipelineLane::Control => self.has_dialect,
+        };
+        if !is_wanted || !stream.is_open() {
+            return;
+        }
+        for (number, mut batch) in posts.take_waiting().into_iter().enumerate() {
+            let is_moved = batch.take_request().is_some_and(|(group, class, body)| {
+                let Some(message) = Packed::encoded(body, self.dialect).unpack::<M>() else {
+                    return false;
+                };
+                // The limits of the pipeline hold for these messages.
+                let sending = Sending { ignores_limits: true, ..Sending::of(group) };
+                let after = if number == 0 { self.after(posts, class) } else { None };
+                // The stream may have ended again.
+                let sent = stream.send_after(&message, class, sending, after);
+                sent.or_else(|_| posts.send(&message, class, sending)).is_ok()
+            });
+            if !is_moved {
+                posts.count_lost(&batch);
+            }
+        }
+    }
+
+    /// Returns the wait of a message for those that are still in `earlier`.
+    pub(super) fn after(&self, earlier: &SendQueue, class: MessageClass) -> Option<After> {
+        // Raft does not restore the order of clients' writes. But etcd keeps none, and its clients must not wait for that.
+        let needs_order =
+            class == MessageClass::Other || (class == MessageClass::Proposal && self.has_dialect);
+        earlier.flush().map(|flushed| After::new(flushed, !needs_order))
+    }
+}
