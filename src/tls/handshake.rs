@@ -132,6 +132,17 @@ impl Tls {
         faults.into_iter().map(line).collect()
     }
 
+    /// Returns whether a client with these certificates passes the checks of the CA and of the allowed names.
+    pub(crate) fn admits(&self, chain: &[rustls::pki_types::CertificateDer<'_>]) -> bool {
+        use rustls::server::danger::ClientCertVerifier;
+        let Sides { roots, server, .. } = lock(&self.0.sides).clone();
+        let (Some(roots), [own, issuers @ ..]) = (roots, chain) else { return false };
+        let algorithms = server.crypto_provider().signature_verification_algorithms;
+        let (revoked, allowed) = (self.0.revoked.clone(), self.0.config.allowed.clone());
+        let verifier = super::verify::Verifier::new(Some(roots), revoked, allowed, algorithms);
+        verifier.verify_client_cert(own, issuers, UnixTime::now()).is_ok()
+    }
+
     /// Returns the present configurations. Reads the files first if the last time is more than a second ago.
     ///
     /// If the files have become invalid, this returns an error once. Then it returns the last valid configurations.

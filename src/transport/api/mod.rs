@@ -295,7 +295,7 @@ impl<M: TransportMessage> Transport<M> {
             self.tasks.check_plain_listener(&self.config)?;
         }
         if let Some(address) = listener.outside_address()? {
-            self.config.check_access(address, needs_tls)?;
+            self.config.check_access(address, || needs_tls)?;
         }
         // The task must not keep the transport alive.
         let tasks = Arc::downgrade(&self.tasks);
@@ -321,7 +321,7 @@ impl<M: TransportMessage> Transport<M> {
     ///
     /// Fails if the transport is not running, or [refuses](crate::transport::Cleartext) a socket without TLS.
     /// It also needs [a secret, a CA or a trusted network](TransportConfig::trusts_network). A CA counts only for a
-    /// `TlsStream` whose client has shown a certificate.
+    /// `TlsStream` whose client has shown a certificate of that CA.
     pub fn accept(
         &self,
         socket: BoxSocket,
@@ -329,7 +329,7 @@ impl<M: TransportMessage> Transport<M> {
     ) -> Result<(), TransportError> {
         self.tasks.check_accepted(&self.config, &socket)?;
         let way = "the server that calls Transport::accept";
-        self.config.check_access(way, (*socket).has_peer_certificate())?;
+        self.config.check_access(way, || self.config.has_certificate_of_ca(&socket))?;
         self.peers.detection.set_shared_port();
         self.tasks.serve(socket, from, false, false)
     }

@@ -16,6 +16,8 @@ use std::pin::Pin;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::{TcpStream, lookup_host};
+#[cfg(feature = "tls-no-provider")]
+use tokio_rustls::rustls::pki_types::CertificateDer;
 
 /// A connection that carries a stream. Every asynchronous byte stream implements this trait.
 ///
@@ -43,11 +45,10 @@ pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin + 'static {
         false
     }
 
-    /// Returns whether this is known to be TLS whose other side has shown a certificate.
+    /// Returns the certificates of the other side, if this is known to be TLS.
+    #[cfg(feature = "tls-no-provider")]
     #[doc(hidden)]
-    fn has_peer_certificate(&self) -> bool {
-        false
-    }
+    fn peer_certificates(&self) -> Option<&[CertificateDer<'static>]>;
 }
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Socket for S {
@@ -86,8 +87,8 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Socket for S {
     }
 
     #[cfg(feature = "tls-no-provider")]
-    fn has_peer_certificate(&self) -> bool {
-        tls_state(self).is_some_and(|it| it.peer_certificates().is_some())
+    fn peer_certificates(&self) -> Option<&[CertificateDer<'static>]> {
+        tls_state(self)?.peer_certificates()
     }
 }
 

@@ -84,7 +84,7 @@ async fn a_ca_guards_no_way_that_admits_clients_without_tls() {
 }
 
 #[tokio::test]
-async fn accept_needs_a_guard_and_counts_a_ca_only_with_a_certificate() {
+async fn accept_needs_a_guard_and_counts_a_ca_only_with_one_of_its_certificates() {
     let accepts = |member: Member| {
         let from = Some(([127, 0, 0, 1], 1).into());
         is_open(member.transport.accept(Box::new(tokio::io::duplex(1).0), from))
@@ -95,12 +95,18 @@ async fn accept_needs_a_guard_and_counts_a_ca_only_with_a_certificate() {
 
     let authority = Authority::new();
     let (tls, member) = (authority.member(), start(|it| it.tls = Some(authority.member())));
-    for (server, asks_for_certificate) in [(tls.clone(), true), (without_ca(&authority), false)] {
+    let of_users = Authority::new().member();
+    let handshakes = [
+        (tls.clone(), &tls, true),
+        (without_ca(&authority), &tls, false),
+        (of_users.clone(), &of_users, false),
+    ];
+    for (server, client, is_member) in handshakes {
         let (near, far) = tokio::io::duplex(64 << 10);
         let accepting = server.accept(Box::new(far) as BoxSocket, None);
-        let (accepted, _client) = tokio::join!(accepting, tls.connect(near, "127.0.0.1"));
+        let (accepted, _client) = tokio::join!(accepting, client.connect(near, "127.0.0.1"));
         let accepted = member.transport.accept(Box::new(accepted.unwrap()), None);
-        assert_eq!(is_open(accepted), asks_for_certificate);
+        assert_eq!(is_open(accepted), is_member);
     }
 }
 

@@ -54,7 +54,8 @@ impl<M: TransportMessage> Transport<M> {
         if !self.config.has_tls() {
             self.tasks.check_plain_listener(&self.config)?;
         }
-        self.config.check_access("the shared port", self.config.cleartext != Cleartext::Allow)?;
+        self.config
+            .check_access("the shared port", || self.config.cleartext != Cleartext::Allow)?;
         self.peers.detection.set_shared_port();
         let transport: Weak<Tasks<M>> = Arc::downgrade(&self.tasks);
         Ok(Acceptor { config: self.config.clone(), transport })
