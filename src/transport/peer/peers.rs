@@ -228,7 +228,9 @@ impl Peers {
                 talking.check(peer.received());
             }
             let is_unused = checks_use && usage.check(peer.accepted()) && !peer.is_busy();
-            standing.has_expired(peer.contact().silent_for(Instant::now()), is_unused)
+            // A resting peer has no streams, so it looks silent even while it answers a call.
+            let is_needed = peer.is_resting() && peer.is_busy();
+            !is_needed && standing.has_expired(peer.contact().silent_for(Instant::now()), is_unused)
         };
         self.write().known.extract_if(.., has_expired).map(|it| it.peer).collect()
     }

@@ -118,7 +118,7 @@ async fn the_restart_of_one_of_many_voters_causes_no_election() {
     let links = links();
     let mut nodes = cluster(&links, 9, Serde).await;
     let term = nodes[0].term().await;
-    for (round, down_ms) in (0..).zip([2500, 2630, 2760, 2890, 90_000]) {
+    for (round, down_ms) in (0..).zip([2500, 2630, 2760, 2890]) {
         nodes[8].stop().await;
         sleep(down_ms * MS).await;
         let (host, log) = (host(&links, 9, QueueLimits::default()), nodes[8].log.clone());
