@@ -26,6 +26,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::Poll;
 use std::time::Duration;
+use tokio::sync::oneshot;
 use tokio::time::{self, Instant};
 
 impl<M: TransportMessage> Transport<M> {
@@ -265,15 +266,13 @@ impl<M: TransportMessage> Transport<M> {
         links.push(Arc::downgrade(&link));
         drop((links, last));
         // If the transport does not run, the task is dropped, which ends the link. Its sinks must run outside of the lock.
-        let mut task = Some(LinkTask { link: link.clone(), peer: peer.clone() });
-        let _ = self.tasks.state().spawn(|context| {
-            let run = task.take().map(|task| task.run(context, refused_at));
-            async {
-                if let Some(run) = run {
-                    run.await;
-                }
+        let (hand_over, handed_over) = oneshot::channel::<LinkTask>();
+        let _ = self.tasks.state().spawn(|context| async move {
+            if let Ok(task) = handed_over.await {
+                task.run(context, refused_at).await;
             }
         });
+        drop(hand_over.send(LinkTask { link: link.clone(), peer: peer.clone() }));
         link
     }
 }
@@ -345,6 +344,8 @@ impl LinkTask {
         link.open(bytes_max);
         let mut duplex = Duplex::new(client.socket, client.received, config, peer.receipts.clone());
         let mut inbox = Inbox::new(bytes_max.max(ERROR_BYTES_MAX));
+        // The length of an incomplete frame, which each poll sees again.
+        let mut known_bytes = 0;
         let error = poll_fn(|cx| {
             if link.should_yield() {
                 cx.waker().wake_by_ref();
@@ -352,13 +353,14 @@ impl LinkTask {
             }
             let mut has_bytes = false;
             let read = duplex.read(cx, |input| {
-                has_bytes = true;
+                has_bytes |= std::mem::replace(&mut known_bytes, input.len()) != input.len();
                 let received = inbox.decode(input, |bytes| {
                     if class_of(bytes) > 1 {
                         link.offer_spare_lanes();
                     }
                     Some(())
                 })?;
+                known_bytes = 0;
                 if let Received::Whole { .. } = received {
                     peer.calls.answered.fetch_add(1, Ordering::Relaxed);
                 }

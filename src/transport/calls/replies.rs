@@ -2,7 +2,7 @@
 //!
 //! `connections/callee.rs` moves the answers to its outbox.
 
-use super::frame::Status;
+use super::frame::{CLASSES, Status, class_of};
 use super::handlers::{Call, encode};
 use super::room::{Backlog, Unwritten};
 use crate::{GroupId, MemberId};
@@ -21,7 +21,8 @@ pub(crate) type Ready = (u64, Status, Bytes, Unwritten);
 
 pub(crate) struct Replies {
     bytes_max: usize,
-    backlog: Arc<Backlog>,
+    /// Each class of lengths has its own, so that no answer waits for much longer ones.
+    backlogs: [Arc<Backlog>; CLASSES],
     state: Mutex<State>,
 }
 
@@ -35,7 +36,7 @@ struct State {
 
 impl OpenCalls {
     pub(crate) fn new(bytes_max: usize) -> Self {
-        Self(Arc::new(Replies { bytes_max, backlog: Arc::default(), state: Mutex::default() }))
+        Self(Arc::new(Replies { bytes_max, backlogs: Default::default(), state: Mutex::default() }))
     }
 
     pub(crate) fn contains(&self, id: u64) -> bool {
@@ -55,7 +56,11 @@ impl OpenCalls {
 
     /// Returns whether the call was open. It then gets no answer.
     pub(crate) fn cancel(&self, id: u64) -> bool {
-        self.0.state().open.remove(&id).is_some()
+        let was_open = self.0.state().open.remove(&id).is_some();
+        // The handler may hold a large answer while it waits.
+        let full = self.0.backlogs.iter().filter(|it| was_open && it.is_full());
+        full.for_each(|backlog| backlog.drained.notify_waiters());
+        was_open
     }
 
     /// Passes on the answers that are ready. The next one wakes `waker`.
@@ -74,6 +79,11 @@ impl Drop for OpenCalls {
 }
 
 impl Replies {
+    #[allow(clippy::indexing_slicing, reason = "the array has a place for each class")]
+    fn backlog(&self, bytes: usize) -> &Arc<Backlog> {
+        &self.backlogs[class_of(bytes)]
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -94,7 +104,7 @@ impl Call {
         let (status, body) = encode(result, replies.bytes_max);
         let mut state = replies.state();
         if state.open.remove(id).is_some() {
-            let unwritten = replies.backlog.clone().add(body.len());
+            let unwritten = replies.backlog(body.len()).clone().add(body.len());
             state.ready.push((*id, status, body, unwritten));
             let waker = state.waker.take();
             drop(state);
@@ -108,18 +118,18 @@ impl Call {
         self.reply.as_ref().is_some_and(|(replies, id)| replies.state().open.contains_key(id))
     }
 
-    /// Whether so many answers wait for the connection that the handler should not make a large one.
+    /// Whether so many answers of about this length wait for the connection that the handler should hold back its own.
     #[must_use]
-    pub fn is_congested(&self) -> bool {
-        self.reply.as_ref().is_some_and(|(replies, _)| replies.backlog.is_full())
+    pub fn is_congested(&self, bytes: usize) -> bool {
+        self.reply.as_ref().is_some_and(|(replies, _)| replies.backlog(bytes).is_full())
     }
 
     /// Waits until the connection is not congested, or the call is no longer open.
-    pub async fn decongested(&self) {
+    pub async fn decongested(&self, bytes: usize) {
         let Some((replies, _)) = &self.reply else { return };
         loop {
-            let drained = replies.backlog.drained.notified();
-            if !self.is_congested() || !self.is_open() {
+            let drained = replies.backlog(bytes).drained.notified();
+            if !self.is_congested(bytes) || !self.is_open() {
                 return;
             }
             drained.await;

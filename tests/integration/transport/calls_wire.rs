@@ -104,13 +104,12 @@ async fn ordered_calls_that_begin_together_take_one_write() {
     let begin = |token| one.transport.begin_ordered_call(to, "echo", "hi".into(), (&sink, token));
     begin(0).unwrap();
     settle().await;
-    let before = (script.calls().len(), script.written().len());
+    drop((script.calls(), script.written()));
     for token in 1..=1000 {
         begin(token).unwrap();
     }
     settle().await;
-    let writes = script.calls().len() - before.0;
-    assert_eq!((writes, script.written().len() - before.1), (1, 1000 * hex(ECHO).len()));
+    assert_eq!((script.calls().len(), script.written().len()), (1, 1000 * hex(ECHO).len()));
 }
 
 #[tokio::test(start_paused = true)]

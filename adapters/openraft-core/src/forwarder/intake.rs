@@ -10,6 +10,7 @@ use crate::format::SPARES;
 use crate::wire::forwarded::Answer;
 use crate::wire::one_line;
 use crate::wire::release::Release;
+use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use prost::Message;
@@ -23,9 +24,6 @@ use tokio::time::Instant;
 
 /// How many requests the intake takes from its queue at once.
 const BATCH_WRITES_MAX: usize = 1024;
-
-/// A response up to this size is encoded and sent even while the connection is congested.
-const SMALL_BYTES_MAX: usize = 16 << 10;
 
 pub(super) struct Request<R: Release> {
     pub(super) owner: Owner<R>,
@@ -179,35 +177,32 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
             Owner::Remote(remote) => remote,
         };
         let Some(call) = remote.0.take() else { return };
-        let length =
-            |response: &T| catch_panic(|| (self.responses.encode)(response)).map(|it| it.len());
-        let is_large = |response: &T| length(response).is_ok_and(|it| it > SMALL_BYTES_MAX);
-        if !call.is_congested() || !written.as_ref().is_ok_and(|it| is_large(&it.1)) {
-            return self.answer_call(&call, written);
-        }
-        // The response may share its memory with the state machine. Its encoding would not.
+        let answer = self.encode_answer(&written);
+        let Some(length) = answer.as_ref().ok().map(Bytes::len).filter(|it| call.is_congested(*it))
+        else {
+            return call.answer(answer);
+        };
+        // The response may share its memory with the state machine. Its encoding does not, so only the response waits.
         let shared = self.clone();
         self.link.host.runtime.spawn(async move {
-            call.decongested().await;
-            if call.is_open() {
-                shared.answer_call(&call, written);
-            }
+            call.decongested(length).await;
+            call.is_open().then(|| call.answer(shared.encode_answer(&written)));
         });
     }
 
-    fn answer_call(&self, call: &Call, written: Written<R::LogId, T>) {
+    fn encode_answer(&self, written: &Written<R::LogId, T>) -> Result<Bytes, String> {
         let answer = match written {
             Ok((log_id, response)) => catch_panic(|| {
-                let response = SPARES.encoder(self.responses).encode_checked(&response);
+                let response = SPARES.encoder(self.responses).encode_checked(response);
                 let response =
                     response.map_err(|it| format!("cannot encode the response: {it}"))?;
-                self.link.codec.written(&log_id, response)
-            }),
-            Err(NotWritten::Refused(reason)) => Ok(Answer::refused(reason, false)),
-            Err(NotWritten::Invalid(reason)) => Ok(Answer::refused(reason, true)),
-            Err(NotWritten::Unknown(reason)) => Err(reason.into()),
+                self.link.codec.written(log_id, response)
+            })
+            .map_err(|error| error.to_string())?,
+            Err(NotWritten::Refused(reason)) => Answer::refused(reason.clone(), false),
+            Err(NotWritten::Invalid(reason)) => Answer::refused(reason.clone(), true),
+            Err(NotWritten::Unknown(reason)) => return Err(reason.clone()),
         };
-        let answer = answer.map(|it| self.allocate(it.encoded_len(), |out| it.encode_raw(out)));
-        call.answer(answer.map_err(|error| error.to_string()));
+        Ok(self.allocate(answer.encoded_len(), |out| answer.encode_raw(out)))
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! While the line has a [`Target`], each new write goes there at once. A refusal or another leader ends that. New writes then wait,
 //! and the unsent ones come back. Once the others have had time to be refused too, [`run`] sends all of them again, in order.
+//! A leader that has refused a write first gets only the oldest one, because it may begin to take writes at any time.
 //!
 //! A write that a later one may have overtaken is not sent again. It fails, and its caller learns that it is in no log.
 
@@ -32,6 +33,8 @@ pub(super) struct Line<R: Release, T> {
     target: Option<Arc<Target<R>>>,
     /// The number of the last write that has ended, and may be in a log.
     taken: u64,
+    /// The last write whose caller has left while the intake may still be passing it to raft.
+    orphan: Option<u64>,
     /// How many writes wait for a target.
     waiting: usize,
     /// The leader, the error and the time of the last failed attempt, until one succeeds.
@@ -93,6 +96,7 @@ impl<R: Release, T> Line<R, T> {
             last_number: 0,
             target: None,
             taken: 0,
+            orphan: None,
             waiting: 0,
             refusal: None,
             pause: PAUSE_MIN,
@@ -193,10 +197,10 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
         let write = Write { command, state: State::Waiting, attempt: None, deadline, waker: None };
         let number = line.last_number;
         let write = line.writes.entry(number).or_insert(write);
-        // A leader that has refused writes may begin to take them at any time. A new write could then overtake the refused ones.
+        let is_first = is_alone && line.orphan.is_none();
         let is_open = line.waiting == 1 && line.refusal.is_none();
         match (line.target.clone().filter(|_| is_open), copy) {
-            (Some(target), Some((copy, _))) if is_alone && target.route.is_none() => {
+            (Some(target), Some((copy, _))) if is_first && target.route.is_none() => {
                 write.attempt = Some((target, now));
                 line.set(number, State::InRaft);
                 return (number, Some(copy));
@@ -302,6 +306,7 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
             Ok(outcome) => {
                 (line.taken, line.pause) = (line.taken.max(number), PAUSE_MIN);
                 line.refusal.take_if(|_| line.target.is_some());
+                line.orphan.take_if(|orphan| *orphan < number);
                 State::Ended(outcome)
             }
             Err(Failure::Final(error)) => {
@@ -329,6 +334,7 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
         let Some(write) = line.writes.remove(&number) else { return Outcome::NotTaken(None) };
         let is_withdrawn = self.withdraw(number, &write, true);
         line.waiting -= usize::from(write.state.is_waiting());
+        line.orphan = line.orphan.max(matches!(write.state, State::InRaft).then_some(number));
         match (write.state, write.attempt) {
             (State::Ended(outcome), _) => outcome,
             (State::InRaft | State::Called(_), Some((target, _))) if !is_withdrawn => {
@@ -383,7 +389,10 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
         if line.waiting == 0 || self.local.current_leader().as_ref() != Some(&leader) {
             return;
         }
-        line.refusal.take_if(|it| it.0 != leader);
+        let sent = line.numbers(State::is_under_way).pop();
+        // The oldest write has had the time to be refused. Its commit or its response may take much longer.
+        let is_taken = line.target.is_some() && sent.is_some();
+        line.refusal.take_if(|it| is_taken || it.0 != leader);
         let pause = if line.refusal.is_some() { line.pause } else { Duration::ZERO };
         line.pause = (2 * pause).clamp(PAUSE_MIN, PAUSE_MAX);
         let target = match self.route(&leader) {
@@ -392,7 +401,6 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
             Err(Failure::Passing(error)) => return line.refusal = Some((leader, error, now)),
         };
         line.target = Some(target.clone());
-        let sent = line.numbers(State::is_under_way).pop().unwrap_or(0).max(line.taken);
         for number in line.numbers(State::is_waiting) {
             let Some(write) = line.writes.get(&number).filter(|_| line.target.is_some()) else {
                 break;
@@ -402,10 +410,13 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
             let margin = if write.attempt.is_some() { pause } else { Duration::ZERO };
             if write.deadline <= now + margin {
                 line.set(number, State::Ended(Outcome::NotTaken(error())));
-            } else if number < sent {
+            } else if number < line.taken.max(sent.unwrap_or(0)) {
                 line.set(number, State::Ended(overtaken(error())));
             } else {
                 self.send(line, number, target.clone(), None, now);
+                if line.refusal.is_some() {
+                    break;
+                }
             }
         }
     }

@@ -18,9 +18,8 @@ use crate::error::{Error, ErrorKind};
 use crate::format::{BoxError, Coder};
 use crate::group::link::Link;
 use crate::group::replica::Route;
-use crate::host::calls::{TakesWrites, pass_write};
 use crate::host::groups::{BoxFuture, Forwarded};
-use crate::wire::forwarded::{Answer, READ, ReadMark, WRITE};
+use crate::wire::forwarded::{Answer, READ, ReadMark};
 use crate::wire::id::member;
 use crate::wire::release::Release;
 use bytes::{Bytes, BytesMut};
@@ -169,15 +168,12 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
                 packing: Mutex::default(),
             }
         });
-        let (Link { host, group, calls, .. }, early) = (&*shared.link, shared.clone());
+        let (Link { host, group, .. }, early) = (&*shared.link, shared.clone());
         host.runtime.spawn(async move {
             early.restart.last_log_id(&*early.local).await;
         });
         host.runtime.spawn(line::run(Arc::downgrade(&shared), local.clone(), woken));
         host.runtime.spawn(intake::run(Arc::downgrade(&shared), local, requests));
-        let groups = host.groups.clone();
-        host.transport.answer_ordered_calls(WRITE, move |call| pass_write(&groups, call));
-        calls.take_writes(Arc::downgrade(&shared) as _);
         if let Some(group) = host.groups.all().get_mut(group) {
             group.forwarded = Some(shared.clone());
         }
@@ -413,26 +409,18 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
     }
 }
 
-impl<R: Release, T: Send + 'static> TakesWrites for Shared<R, T> {
-    fn take(&self, call: Call) {
+impl<R: Release, T: Send + 'static> Forwarded for Shared<R, T> {
+    fn write(&self, call: Call) {
         let _ = self.intake.send(Request { owner: Owner::Remote(Remote(Some(call))), copy: None });
     }
-}
 
-impl<R: Release, T: Send + 'static> Forwarded for Shared<R, T> {
-    fn answer(&self, name: &str, _: Bytes) -> BoxFuture<'_, Result<Bytes, BoxError>> {
-        let (is_read, is_write) = (name == READ, name == WRITE);
+    fn read(&self) -> BoxFuture<'_, Bytes> {
         Box::pin(async move {
-            let answer = match is_read {
-                true => match self.restart.read(&*self.local).await {
-                    Ok(log_id) => self.link.codec.confirmed(log_id.as_ref()),
-                    Err(error) => Answer::refused(error.to_string(), false),
-                },
-                false if is_write => Answer::refused("its forwarder is starting".into(), false),
-                // After an empty answer to a batch, release 0.1.6 sends each write singly.
-                false => Answer::default(),
+            let answer = match self.restart.read(&*self.local).await {
+                Ok(log_id) => self.link.codec.confirmed(log_id.as_ref()),
+                Err(error) => Answer::refused(error.to_string(), false),
             };
-            Ok(answer.into_bytes())
+            answer.into_bytes()
         })
     }
 }

@@ -2,14 +2,12 @@
 //!
 //! Each call has a number that is never used again. So the answer to a dropped call reaches nobody.
 
-use super::groups::Groups;
-use crate::wire::forwarded::Answer;
 use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::transport::internal::Alarm;
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use tokio::time::Instant;
 
@@ -42,27 +40,6 @@ struct State {
     open: BTreeMap<u64, Waiting>,
     /// The empty lists of calls that have ended. So a call allocates nothing.
     spare: Vec<VecDeque<Message>>,
-    writes: Option<Weak<dyn TakesWrites>>,
-}
-
-/// The forwarder of a group.
-pub(crate) trait TakesWrites: Send + Sync {
-    /// Takes the write of another node, and answers it later.
-    fn take(&self, call: raftwire::transport::Call);
-}
-
-/// Passes a forwarded write to the forwarder of its group, or refuses it.
-pub(crate) fn pass_write(groups: &Groups, call: raftwire::transport::Call) {
-    let group = groups.inboxes().get(&call.group).copied().unwrap_or(call.group);
-    let all = groups.all();
-    let group = all.get(&group).filter(|it| it.inbox == call.group);
-    let forwarder = group.and_then(|it| it.calls.state().writes.as_ref()?.upgrade());
-    drop(all);
-    if let Some(forwarder) = forwarder {
-        return forwarder.take(call);
-    }
-    let reason = groups.forwarded(call.group).err().unwrap_or_else(|| "it is starting".into());
-    call.answer(Ok(Answer::refused(reason, false).into_bytes()));
 }
 
 #[derive(Debug)]
@@ -86,16 +63,7 @@ impl Calls {
     pub(crate) fn new() -> Self {
         // Start the call numbers at a random value. After a restart, a late answer to an old call then matches no new call.
         let last_number = fastrand::u64(..1 << 62);
-        Self(Mutex::new(State {
-            last_number,
-            open: BTreeMap::new(),
-            spare: Vec::new(),
-            writes: None,
-        }))
-    }
-
-    pub(crate) fn take_writes(&self, forwarder: Weak<dyn TakesWrites>) {
-        self.state().writes = Some(forwarder);
+        Self(Mutex::new(State { last_number, open: BTreeMap::new(), spare: Vec::new() }))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

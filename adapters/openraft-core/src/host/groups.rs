@@ -1,9 +1,9 @@
 //! The groups of a host.
 
 use super::calls::Calls;
-use crate::format::BoxError;
 use bytes::Bytes;
 use raftwire::GroupId;
+use raftwire::transport::Call;
 use std::collections::HashMap;
 use std::fmt;
 use std::pin::Pin;
@@ -13,8 +13,10 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// The leader's side of a forwarder.
 pub(crate) trait Forwarded: Send + Sync {
-    /// Answers a call with this name.
-    fn answer(&self, name: &str, request: Bytes) -> BoxFuture<'_, Result<Bytes, BoxError>>;
+    /// Takes the write of another node, and answers it later.
+    fn write(&self, call: Call);
+
+    fn read(&self) -> BoxFuture<'_, Bytes>;
 }
 
 pub(crate) struct Group {

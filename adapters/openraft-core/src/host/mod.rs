@@ -12,8 +12,7 @@ pub(crate) mod groups;
 pub(crate) mod method;
 mod names;
 
-use crate::wire::forwarded::{Answer, READ, REST, WRITE, WRITES};
-use bytes::Bytes;
+use crate::wire::forwarded::{Answer, READ, WRITE};
 use config::{HostConfig, adjust};
 use directory::Directory;
 use fallback::Fallback;
@@ -127,21 +126,21 @@ impl Host {
             runtime.spawn(async move { transport.stop().await });
             return Err(error);
         }
-        for name in [WRITE, READ, WRITES, REST] {
-            let groups = groups.clone();
-            transport.answer_calls(name, move |Call { group, request, .. }| {
-                let forwarded = groups.forwarded(group);
-                async move {
-                    match forwarded {
-                        Ok(forwarded) => forwarded.answer(name, request).await,
-                        // An empty answer makes the caller resend each write separately. Those calls return the error message.
-                        Err(_) if name == WRITES => Ok(Bytes::new()),
-                        Err(text) if name == REST => Err(text.into()),
-                        Err(text) => Ok(Answer::refused(text, false).into_bytes()),
-                    }
-                }
-            });
-        }
+        let (writers, readers) = (groups.clone(), groups.clone());
+        let refusal = |text| Answer::refused(text, false).into_bytes();
+        transport.answer_ordered_calls(WRITE, move |call| match writers.forwarded(call.group) {
+            Ok(forwarded) => forwarded.write(call),
+            Err(text) => call.answer(Ok(refusal(text))),
+        });
+        transport.answer_calls(READ, move |Call { group, .. }| {
+            let forwarded = readers.forwarded(group);
+            async move {
+                Ok(match forwarded {
+                    Ok(forwarded) => forwarded.read().await,
+                    Err(text) => refusal(text),
+                })
+            }
+        });
         let host = Self {
             id,
             url,

@@ -12,10 +12,6 @@ use prost::Message;
 pub(crate) const WRITE: &str = "raftwire.write";
 pub(crate) const READ: &str = "raftwire.read";
 
-/// Release 0.1.6 tries these calls for a batch of writes, and then sends each write singly.
-pub(crate) const WRITES: &str = "raftwire.writes";
-pub(crate) const REST: &str = "raftwire.rest";
-
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Answer {
     /// Why the node has not taken the request. Any other failure is an error of the call.

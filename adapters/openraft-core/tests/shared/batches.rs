@@ -16,6 +16,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::iter::repeat_n;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use tokio::runtime::{Builder, Handle};
 use tokio::time::{Instant, sleep};
 
@@ -162,30 +163,40 @@ async fn a_batch_of_release_0_1_6_is_declined_so_that_its_writes_come_singly() {
     let (_links, nodes) = three(Serde).await;
     nodes[1].put("a", "1").await;
     let call = |name, request| nodes[1].host.transport().call(member_of(&1), name, request, MINUTE);
-    match call("raftwire.writes", Bytes::from_static(b"\x0a\x01a\x10\x40")).await {
-        Ok(answer) => assert!(answer.is_empty()),
-        Err(error) => assert_matches!(error.kind, raftwire::transport::CallErrorKind::NoHandler),
-    }
+    let declined = call("raftwire.writes", Bytes::from_static(b"\x0a\x01a\x10\x40")).await;
+    assert_matches!(declined.unwrap_err().kind, raftwire::transport::CallErrorKind::NoHandler);
     call("raftwire.write", Serde::encode(&put("a", "2")).unwrap()).await.unwrap();
     assert_eq!(nodes[1].get("a").await.unwrap(), "2");
+}
+
+/// Takes the new connections of node 1, and passes their calls on, each in a task. Raft keeps its open streams.
+///
+/// It refuses as many calls as `refusals` says.
+pub(super) fn stand_in(links: &Links, leader: &Node, refusals: usize) {
+    let mut config = TransportConfig::new(member_of(&1), ClusterId(7));
+    config.has_groups = true;
+    links.configure(&mut config);
+    let other = Transport::<Message>::new(config).unwrap();
+    other.start(Arc::new(GroupRouter::new()), &Handle::current()).unwrap();
+    for name in ["raftwire.write", "raftwire.read"] {
+        let (leader, calls) = (leader.host.transport().clone(), AtomicUsize::new(0));
+        other.answer_calls(name, move |call| {
+            let (leader, refuses) = (leader.clone(), calls.fetch_add(1, SeqCst) < refusals);
+            async move {
+                if refuses {
+                    return Ok(Bytes::from_static(b"\x0a\x07not yet"));
+                }
+                Ok(leader.call(member_of(&1), name, call.request, MINUTE).await?)
+            }
+        });
+    }
+    links.plug(1, &other);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_runs_each_write_in_a_task_takes_them_too() {
     let (links, nodes) = three(Serde).await;
-    // This transport takes the leader's new connections, and passes single writes and reads on. Raft keeps its open streams.
-    let mut config = TransportConfig::new(member_of(&1), ClusterId(7));
-    config.has_groups = true;
-    let old = Transport::<Message>::new(config).unwrap();
-    old.start(Arc::new(GroupRouter::new()), &Handle::current()).unwrap();
-    for name in ["raftwire.write", "raftwire.read"] {
-        let leader = nodes[0].host.transport().clone();
-        old.answer_calls(name, move |call| {
-            let leader = leader.clone();
-            async move { Ok(leader.call(member_of(&1), name, call.request, MINUTE).await?) }
-        });
-    }
-    links.plug(1, &old);
+    stand_in(&links, &nodes[0], 0);
     assert_eq!(count_up(&nodes[1], 10, 8).await, 10);
 }
 
@@ -288,11 +299,13 @@ async fn small_writes_do_not_wait_for_large_responses() {
         nodes[0].forwarder.set_packing(packing);
         let pairs = (0..large).map(|it| (format!("large {it}"), "v".repeat(8 << 20)));
         nodes[0].store.0.lock().unwrap().pairs.extend(pairs);
+        nodes[0].store.0.lock().unwrap().pairs.insert("medium".into(), "v".repeat(20_000));
         let hasty = nodes[1].forwarder.clone().with_timeout(3000 * MS);
         let small = |count| join_all((0..count).map(|_| hasty.write(put("small", "1"))));
         let large = join_all((0..large).map(|it| hasty.write(put(&format!("large {it}"), ""))));
         let later = async {
             sleep(500 * MS).await;
+            hasty.write(put("medium", "")).await.unwrap();
             small(5).await
         };
         let (before, _, after, later) = tokio::join!(biased; small(20), large, small(20), later);

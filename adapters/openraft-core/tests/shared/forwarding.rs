@@ -1,12 +1,14 @@
 //! Writes and reads on a follower.
 
+use super::batches::stand_in;
 use super::cluster::{Node, address, bind, group, host, put, settings, until};
 use super::simulated::{MS, cluster};
 use crate::adapter::{BoxError, Error, ErrorKind, Format, GroupId, Serde};
 use crate::store::Command;
 use crate::{Network, log};
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
+use raftwire_openraft_core::internal::RoundTrip;
 use raftwire_testkit::links::Links;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -150,18 +152,32 @@ async fn writes_keep_their_order_whatever_their_sizes() {
 
 #[tokio::test(start_paused = true)]
 async fn writes_keep_their_order_while_the_leader_refuses_them() {
-    for outage in (60..120).step_by(7) {
-        let nodes = cluster(&Links::new(1000, 5 * MS), 3, Serde).await;
-        let refusal = async |_| Ok(Bytes::from_static(b"\x0a\x07not yet"));
-        nodes[0].host.transport().answer_calls("raftwire.write", refusal);
-        let comeback = async {
-            sleep(outage * MS).await;
-            nodes[0].network.forwarder(&nodes[0].raft, Serde)
+    // The first round has 10 writes. So the leader begins to take writes between two rounds.
+    for refusals in 10..16 {
+        let links = Links::new(1000, 5 * MS);
+        let nodes = cluster(&links, 3, Serde).await;
+        stand_in(&links, &nodes[0], refusals);
+        let later = async {
+            sleep(70 * MS).await;
+            let _ = timeout(9 * MS, nodes[1].forwarder.write(put("dropped", "1"))).await;
+            in_a_row(&nodes[1], &[8; 50], 3 * MS).await
         };
-        let (written, _) = tokio::join!(in_a_row(&nodes[1], &[8; 100], 3 * MS), comeback);
-        let indexes = Vec::from_iter(written.into_iter().map(Result::unwrap));
+        let (first, later) = tokio::join!(in_a_row(&nodes[1], &[8; 10], Duration::ZERO), later);
+        let indexes = Vec::from_iter(first.into_iter().chain(later).map(Result::unwrap));
         assert!(indexes.is_sorted(), "{indexes:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_write_fails_if_a_later_one_was_taken() {
+    let links = Links::new(1000, MS);
+    let nodes = cluster(&links, 3, Serde).await;
+    stand_in(&links, &nodes[0], 1);
+    let mut written = in_a_row(&nodes[1], &[8; 2], Duration::ZERO).await;
+    let error = written.remove(0).unwrap_err();
+    assert!(!error.may_have_run() && error.to_string().contains("overtaken"), "{error}");
+    assert_eq!(error.kind(), ErrorKind::Unavailable);
+    assert!(written[0].is_ok() && nodes[0].pairs().keys().eq(["1"]));
 }
 
 #[tokio::test(start_paused = true)]
@@ -177,6 +193,15 @@ async fn writes_keep_their_order_while_the_leader_changes() {
         };
         let (written, ()) = tokio::join!(in_a_row(&nodes[at], &[8; 700], 3 * MS), change);
         assert!(written.last().unwrap().is_ok() && nodes[1].term().await > 1);
+        nodes[1].forwarder.ensure_linearizable().await.unwrap();
+        let pairs = nodes[1].pairs();
+        for (number, error) in
+            (0..).zip(&written).filter_map(|(n, it)| Some((n, it.as_ref().err()?)))
+        {
+            // Only the writes that the old leader has got may fail. It leads in vain for 1.3 s at most.
+            assert!(error.may_have_run() || !pairs.contains_key(&format!("{number}")), "{error}");
+            assert!(number < 500, "write {number}: {error}");
+        }
         let indexes = Vec::from_iter(written.into_iter().flatten());
         assert!(indexes.is_sorted(), "at {at}: {indexes:?}");
     }
@@ -215,6 +240,31 @@ async fn a_response_that_would_arrive_changed_fails_only_its_own_write() {
         Denied(String),
     }
 
+    /// Sends a response as a `Verdict`, with the check of `Serde`.
+    struct Judging;
+
+    fn verdict(response: Option<&String>) -> Verdict {
+        response.map_or_else(|| Verdict::Stored(String::new()), |it| Verdict::Denied(it.clone()))
+    }
+
+    type Response = Option<String>;
+    type Check = fn(&Response, &mut BytesMut) -> Result<RoundTrip<Response>, BoxError>;
+
+    impl Format<Response> for Judging {
+        const CHECK: Option<Check> = Some(|response, out| {
+            <Serde as Format<Verdict>>::CHECK.unwrap()(&verdict(response.as_ref()), out)?;
+            <Serde as Format<Response>>::CHECK.unwrap()(response, &mut BytesMut::new())
+        });
+
+        fn encode(response: &Response) -> Result<Bytes, BoxError> {
+            Serde::encode(&verdict(response.as_ref()))
+        }
+
+        fn decode(bytes: Bytes) -> Result<Response, BoxError> {
+            Ok(if let Verdict::Denied(text) = Serde::decode(bytes)? { Some(text) } else { None })
+        }
+    }
+
     /// Has no decoder for "unreadable", and no encoder for "unwritable".
     struct Picky;
 
@@ -236,6 +286,11 @@ async fn a_response_that_would_arrive_changed_fails_only_its_own_write() {
     let written = join_all(keys.map(|key| forwarders[1].write(put(key, "")))).await;
     let errors = written.iter().map(|it| it.as_ref().err().map(Error::may_have_run));
     assert!(errors.eq([None, Some(true), None, Some(true), None]));
+
+    let forwarders = Vec::from_iter(nodes.iter().map(|it| it.network.forwarder(&it.raft, Judging)));
+    assert_eq!(forwarders[1].write(put("new", "secret")).await.unwrap().data, None);
+    let error = forwarders[1].write(put("new", "")).await.unwrap_err();
+    assert!(error.may_have_run() && !error.to_string().contains("secret"), "{error}");
 
     const JUDGE: crate::adapter::Method<Verdict, Verdict> =
         crate::adapter::Method::new("judge", Serde);
