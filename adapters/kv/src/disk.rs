@@ -139,13 +139,19 @@ pub fn export<T: Stored>(state: &T) -> io::Result<Vec<u8>> {
 pub fn decode<T: Stored>(bytes: &[u8]) -> io::Result<T> {
     match bytes.first() {
         // JSON of `export`. serde_json would drop an unknown field.
-        Some(b' ') => {
-            Serde::load(&Serde::save(&serde_json::from_slice::<serde_json::Value>(bytes)?)?)
-        }
+        Some(b' ') => Serde::load(&Serde::save(&from_json::<serde_json::Value>(bytes)?)?),
         // JSON of the first version.
-        Some(b'!'..) => Ok(serde_json::from_slice(bytes)?),
+        Some(b'!'..) => from_json(bytes),
         _ => Serde::load(bytes),
     }
+}
+
+/// Omits the text of an error, because serde_json quotes values, and openraft logs the text.
+fn from_json<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
+    serde_json::from_slice(bytes).map_err(|error| {
+        let (kind, column) = (error.classify(), error.column());
+        io::Error::other(format!("invalid JSON: {kind:?} error at column {column}"))
+    })
 }
 
 fn set(change: &WriteTransaction, name: &str, value: &[u8]) -> Result<(), BoxError> {

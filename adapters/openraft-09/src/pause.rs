@@ -66,7 +66,7 @@ pub(crate) async fn with_heartbeats<C: RaftTypes>(
         loop {
             sleep(HEARTBEAT_INTERVAL).await;
             let append = Append { vote, prev: None, entries: &[], commit: None };
-            let request = target.link.codec.append(MessageType::HEARTBEAT, append);
+            let request = target.link.encode_append(MessageType::HEARTBEAT, append);
             let answer =
                 target.call(request.map(|it| it.message), PAUSE, Codec::read_append_answer);
             match answer.await {

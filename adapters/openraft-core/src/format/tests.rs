@@ -243,3 +243,39 @@ fn an_error_names_its_place_without_the_keys_of_maps() {
         format!("unknown field (in {name}.Keys.Put)")
     );
 }
+
+#[test]
+fn the_check_sees_a_computed_text_and_a_change_beside_a_nonce() {
+    let scoped = std::net::SocketAddrV6::new(std::net::Ipv6Addr::LOCALHOST, 80, 0, 3);
+    Coder::of::<Postcard>().encode_checked(&[scoped]).unwrap_err();
+
+    #[derive(Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Number {
+        Float(f64),
+        Integer(i64),
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Sealed(#[serde(serialize_with = "nonce")] String, Number);
+    fn nonce<S: serde::Serializer>(_: &str, writer: S) -> Result<S::Ok, S::Error> {
+        writer.collect_str(&fastrand::u128(..))
+    }
+    let send = |number| Coder::of::<Serde>().encode_checked(&Sealed(String::new(), number));
+    send(Number::Float(1.0)).unwrap();
+    send(Number::Integer(1)).unwrap_err();
+}
+
+#[test]
+fn a_field_that_is_only_read_is_no_unknown_variant() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "op")]
+    enum Retired {
+        Put {
+            #[serde(default, skip_serializing)]
+            old: Option<String>,
+            #[serde(default)]
+            count: u32,
+        },
+    }
+    assert_eq!(refusal::<Retired>(&json!({"op": "Put", "old": "x"})), None);
+}

@@ -32,6 +32,9 @@ const KEPT_ENTRIES_MIN: u64 = 1000;
 /// [`Recent`] drops all entries after this time. Otherwise each idle group would keep those of a follower that is down.
 const KEPT_FOR: Duration = Duration::from_millis(50);
 
+/// A new leader needs a round trip to learn that an entry of an earlier term is committed. It waits this long for that.
+const COMMIT_KNOWN_WITHIN: Duration = Duration::from_secs(5);
+
 /// The call that a request belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Caller {
@@ -47,8 +50,8 @@ pub struct Link<R: Release> {
     pub(crate) replica: OnceLock<Replica<R>>,
     places: Places,
     pub(crate) recent: Mutex<Recent<R>>,
-    /// The last entry that this node could not send, and the term in which it led.
-    unsendable: Mutex<Option<(Option<u64>, Unsendable)>>,
+    /// An entry that this node could not send, with the term in which it led and the time from which it is silent.
+    unsendable: Mutex<Option<(Option<u64>, Instant, Unsendable)>>,
     pub(crate) is_served: AtomicBool,
     /// Whether the log keeps enough entries for a straggler.
     pub(crate) may_defer: AtomicBool,
@@ -138,16 +141,20 @@ impl<R: Release> Link<R> {
     ) -> Result<Encoded, BoxError> {
         let (term, committed) = (R::split_vote(append.vote).0.term, next_index::<R>(append.commit));
         let unsendable = || self.unsendable.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, entry)) =
-            unsendable().as_ref().filter(|it| it.0 == term && it.1.index >= committed)
         {
-            return Err(entry.clone().into());
+            let mut known = unsendable();
+            known.take_if(|(led, _, entry)| *led != term || entry.index < committed);
+            if let Some((.., entry)) = known.as_ref().filter(|it| it.1 <= Instant::now()) {
+                return Err(entry.clone().into());
+            }
         }
         self.encode_once(message_type, append).inspect_err(|error| {
-            if let Some(entry) =
-                error.downcast_ref::<Unsendable>().filter(|it| it.index >= committed)
-            {
-                *unsendable() = Some((term, entry.clone()));
+            let entry = error.downcast_ref::<Unsendable>().filter(|it| it.index >= committed);
+            let Some(entry) = entry else { return };
+            let grace = if entry.term == term { Duration::ZERO } else { COMMIT_KNOWN_WITHIN };
+            let (mut known, from) = (unsendable(), Instant::now() + grace);
+            if known.as_ref().is_none_or(|it| from < it.1) {
+                *known = Some((term, from, entry.clone()));
             }
         })
     }

@@ -65,6 +65,7 @@ pub struct Encoded {
 /// The error for an entry that cannot be encoded, or would arrive changed.
 #[derive(Clone, Debug)]
 pub(crate) struct Unsendable {
+    pub(crate) term: Option<u64>,
     pub(crate) index: u64,
     cause: String,
 }
@@ -139,9 +140,14 @@ impl<R: Release> Codec<R> {
         let (mut bytes, mut commands) = (0, SPARES.encoder(R::data_coder(self.commands)));
         for entry in entries {
             let mut encode = || -> Result<_, BoxError> {
-                let index = R::split_log_id(&R::entry_id(entry)).1;
+                let log_id = R::entry_id(entry);
+                let (leader, index) = R::split_log_id(&log_id);
                 let encoded = self.entry(entry, &mut commands, is_checked);
-                Ok(encoded.map_err(|it| Unsendable { index, cause: it.to_string() })?)
+                Ok(encoded.map_err(|it| Unsendable {
+                    term: leader.term,
+                    index,
+                    cause: it.to_string(),
+                })?)
             };
             let entry = match &mut recent {
                 Some(recent) => recent.take(&R::entry_id(entry), encode)?,

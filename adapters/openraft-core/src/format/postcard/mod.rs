@@ -104,7 +104,7 @@ where
     let (is_stable, scratch_bytes) = (out[start..end] == out[end..], out.len() - end);
     out.truncate(end);
     // The bytes prove nothing. The copy of a `HashMap` has others, and a skipped field may move a value without changing them.
-    if !tagged::is_same(value, &copy)? {
+    if !tagged::is_unchanged(value, &copy)?.unwrap_or(is_stable) {
         return Err(fault::<T>("it would arrive as another value"));
     }
     Ok(RoundTrip { copy, is_stable, scratch_bytes })

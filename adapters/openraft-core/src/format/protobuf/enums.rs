@@ -177,7 +177,9 @@ impl Walk {
             }
             bytes.splice(..0, head);
         }
-        (self.print)(&bytes)
+        // A `Debug` of the application may expect fields that a probe lacks.
+        let print = self.print;
+        std::panic::catch_unwind(|| print(&bytes)).ok()?
     }
 }
 

@@ -184,3 +184,19 @@ fn an_error_names_the_field_and_none_of_its_bytes() {
     let name = type_name::<old::Command>();
     assert_eq!(error.to_string(), format!("invalid protobuf: InvalidKey in inner (in {name})"));
 }
+
+#[test]
+fn a_debug_that_panics_on_a_probe_refuses_no_message() {
+    #[derive(Clone, PartialEq, Message)]
+    #[prost(skip_debug)]
+    struct Login {
+        #[prost(string, tag = "1")]
+        token: String,
+    }
+    impl Debug for Login {
+        fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            f.write_str(&self.token[..10])
+        }
+    }
+    receive::<Login>(&Login { token: "0123456789abc".into() }).unwrap();
+}

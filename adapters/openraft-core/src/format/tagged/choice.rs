@@ -10,7 +10,7 @@
 //! The plain reading is `AS_WRITTEN`, or `NO_SOME_IN_OPTION` after an error. Applications have loaded stored bytes that way,
 //! so no style may lose what it keeps.
 
-use super::digest::{digest, is_same};
+use super::digest::{is_same, is_unchanged};
 use super::outline::{Doubt, Outline, Position};
 use super::read::{Reading, read_as};
 use super::write::write_to;
@@ -60,10 +60,7 @@ pub(in crate::format) fn check_to<T: Serialize + DeserializeOwned>(
     let is_exact = again.is_ok_and(|it| it.types == types) && out[start..end] == out[end..];
     let scratch_bytes = out.len() - end;
     out.truncate(end);
-    // If each encoding of a value differs, as with a nonce, the comparison proves nothing.
-    if is_twin
-        || (!is_exact && !is_same(value, &reading.value)? && digest(value)? == digest(value)?)
-    {
+    if is_twin || (!is_exact && is_unchanged(value, &reading.value)? == Some(false)) {
         let cause = "it would arrive as another value: look in its type for an untagged variant \
                      that an earlier one accepts, and for a field that is written but not read";
         return Err(Error::new(cause).within([type_name::<T>()]));

@@ -37,9 +37,26 @@ pub(super) fn digest(value: &impl Serialize) -> Result<u64> {
 /// Returns whether two values are the same, as far as `Serialize` can tell.
 ///
 /// A type may write a `HashMap` as one string, which then differs between equal values.
-pub(in crate::format) fn is_same<T: Serialize>(one: &T, other: &T) -> Result<bool> {
+pub(super) fn is_same<T: Serialize>(one: &T, other: &T) -> Result<bool> {
     let loose = Digest { text: Text::Computed, ..Digest::default() };
     Ok(digest(one)? == digest(other)? || one.serialize(loose)? == other.serialize(loose)?)
+}
+
+/// Compares a value with its decoded copy, as strictly as the value equals itself. A nonce differs in each encoding.
+///
+/// Returns `None` if no comparison is left.
+pub(in crate::format) fn is_unchanged<T: Serialize>(value: &T, copy: &T) -> Result<Option<bool>> {
+    if digest(value)? == digest(copy)? {
+        return Ok(Some(true));
+    }
+    for sees_computed in [true, false] {
+        let loose = Digest { text: Text::Computed, sees_computed, ..Digest::default() };
+        let usual = value.serialize(loose)?;
+        if usual == value.serialize(loose)? {
+            return Ok(Some(usual == copy.serialize(loose)?));
+        }
+    }
+    Ok(None)
 }
 
 #[inline]
@@ -86,6 +103,8 @@ struct Digest<'a> {
     /// Whether the value is the name of a field or a variant.
     is_name: bool,
     text: Text,
+    /// Whether a `Computed` string counts as a `Plain` one.
+    sees_computed: bool,
 }
 
 impl<'a> Digest<'a> {
@@ -135,8 +154,9 @@ impl<'a> Digest<'a> {
     fn text(self, bytes: &[u8]) -> u64 {
         match self.text {
             Text::Exact => hash(bytes),
-            Text::Plain => bytes.iter().map(hash).fold(0, u64::wrapping_add),
-            Text::Computed | Text::Wrapped => hash(bytes.is_empty()),
+            Text::Wrapped => hash(bytes.is_empty()),
+            Text::Computed if !self.sees_computed => hash(bytes.is_empty()),
+            Text::Plain | Text::Computed => bytes.iter().map(hash).fold(0, u64::wrapping_add),
         }
     }
 

@@ -47,7 +47,7 @@ use super::Fault as Error;
 use choice::check;
 pub(super) use choice::{check_to, encode, encode_to, write_checked};
 #[cfg(feature = "postcard")]
-pub(super) use digest::is_same;
+pub(super) use digest::is_unchanged;
 pub(super) use unknown::{decode, load};
 #[cfg(any(test, feature = "__fuzzing"))]
 use write::write;

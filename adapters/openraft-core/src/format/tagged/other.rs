@@ -41,9 +41,12 @@ pub(super) fn refuse_other<T: Serialize + DeserializeOwned>(
     let (reader, usual) = (Reader::new(bytes, depth_max), digest(&reading.value)?);
     let (mut probed, mut budget) = (HashSet::new(), probe_budget(bytes));
     for &Text { text, position, field, left } in &sent.texts {
+        let name = field.and_then(|it| sent.fields.get(it)).map(|it| it.name);
+        // A field that the type reads and does not write loses its string, too.
         if lost.get(text) <= Some(&0)
+            || name.is_some_and(|it| lost.get(it) > Some(&0))
             || in_place.contains(&(position, text))
-            || !probed.insert((text, field.and_then(|it| sent.fields.get(it)).map(|it| it.name)))
+            || !probed.insert((text, name))
         {
             continue;
         }
