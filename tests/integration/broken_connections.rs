@@ -254,6 +254,8 @@ impl Member {
         let mut config = TransportConfig::new(MemberId(id), ClusterId(7));
         config.redial.wait_min = Duration::from_millis(1);
         config.redial.wait_max = Duration::from_millis(4);
+        // Keeps all messages on the streams.
+        config.large_bytes = usize::MAX;
         let raft = Arc::new(Recorder::default());
         let driver = Driver::start().unwrap();
         let killer = Killer::new(seed);

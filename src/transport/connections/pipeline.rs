@@ -1,6 +1,6 @@
 //! The pipeline: messages that are sent as HTTP requests, on connections that this member dials.
 //!
-//! It carries messages while the peer has opened no stream.
+//! It carries messages while the peer has opened no stream, and small ones while a large proposal fills the `message` stream.
 //!
 //! ```text
 //! Transport::send ──▶ PipelineLane ──batches──▶ PipelineWriter ──▶ the connection that this member dialed

@@ -26,7 +26,7 @@ use crate::transport::peer::snapshot_places::SnapshotPlaces;
 use crate::transport::protocol::signature::Signature;
 use crate::transport::report::drops::Drops;
 use crate::transport::report::measurements::Measurements;
-use crate::transport::report::message_class::is_peer_message;
+use crate::transport::report::message_class::{is_peer_message, payload_bytes};
 use crate::transport::report::snapshot_counters::SnapshotCounters;
 use crate::transport::report::stats::{PeerStats, StreamCounters};
 use crate::transport::send::deferral::PAUSE_AFTER_REQUEST;
@@ -52,6 +52,8 @@ pub(crate) struct Peer {
     /// Announces when the contact changes, and when the peer is cut or closed.
     changes: Changes,
     detection: Arc<Detection>,
+    /// See [`TransportConfig::large_bytes`].
+    large_bytes: usize,
     dialect: Dialect,
     /// Whether the dialect is one that only raftwire speaks.
     has_dialect: bool,
@@ -151,6 +153,8 @@ impl Peer {
             contact: Mutex::new(Contact::new([config.id, id], urls, config.redial, Instant::now())),
             detection,
             changes: Changes::default(),
+            // The heartbeats of many groups are too many to post.
+            large_bytes: if config.has_groups { usize::MAX } else { config.large_bytes },
             dialect: config.codec.dialect,
             has_dialect: own_identity::dialect(config).is_some(),
             has_groups: config.has_groups,
@@ -189,8 +193,8 @@ impl Peer {
     /// Queues a message on its stream, or on the pipeline while the stream is closed.
     ///
     /// Source: etcd 3.7.4, `rafthttp/peer.go:337-349` (`pick`).
-    /// Two things differ. Appends do not take the
-    /// `message` stream, where they would delay heartbeats. And if messages change to another way, the first one
+    /// Three things differ. Appends do not take the `message` stream, where they would delay heartbeats.
+    /// Heartbeats leave that stream while it has a large proposal. And if messages change to another way, the first one
     /// waits there until earlier ones have left.
     #[inline]
     pub(crate) fn send<M: RaftMessage>(
@@ -208,6 +212,12 @@ impl Peer {
         }
         let has_own_way = match class {
             MessageClass::Snapshot => true,
+            MessageClass::Proposal if payload_bytes(message) >= self.large_bytes => {
+                let sent = self.send_otherwise(message, class, sending);
+                // The next heartbeat then looks at the stream.
+                self.route(MessageClass::Heartbeat).is_changed.store(true, Ordering::Relaxed);
+                return sent;
+            }
             MessageClass::Other if !is_peer_message(message.head().message_type) => {
                 return Err(SendError::MessageType(message.head().message_type));
             }
@@ -258,10 +268,13 @@ impl Peer {
             return Err(SendError::NoStream);
         }
         let (msgapp, stream) = (Way::Stream(StreamKind::MsgApp), Way::Stream(StreamKind::Message));
+        let [_, bulk] = self.queue(StreamKind::Message).lane_levels();
+        let overtakes = !class.is_bulk() && !is_answer && bulk.bytes >= self.large_bytes;
         // The last way is used only if the peer has no address, so that nothing can be posted to it.
         let ways: &[Way] = match class {
             MessageClass::Append => &[msgapp, Way::Pipeline, stream],
             _ if is_answer => &[Way::Answers, stream, Way::Pipeline],
+            _ if overtakes => &[Way::Pipeline, stream],
             _ => &[stream, Way::Pipeline],
         };
         let queue = |way| match way {
@@ -276,7 +289,8 @@ impl Peer {
             if way == stream && *last == Way::Pipeline && !is_answer {
                 self.move_lane::<M>(PipelineLane::of(class), &last);
             }
-            let earlier = if way == *last { None } else { self.after(queue(*last), class) };
+            let earlier =
+                if way == *last || overtakes { None } else { self.after(queue(*last), class) };
             // The end of a burst does not wake the pipeline.
             let sending = Sending {
                 wakes: sending.wakes || way == Way::Pipeline,

@@ -77,6 +77,11 @@ pub struct TransportConfig {
     pub pool: Pool,
     /// The limits of the send queues.
     pub queue: QueueLimits,
+    /// The size from which a proposal would delay heartbeats and votes on the `message` stream. 64 KiB by default.
+    ///
+    /// While such a proposal is written, they are sent as requests of their own, one in each round trip. With `usize::MAX`,
+    /// and with groups, they wait for it. Proposals keep their order either way.
+    pub large_bytes: usize,
     /// The longest request and the longest answer of a [call](crate::transport::Transport::call). 16 MiB by default, and at most 2 GiB.
     ///
     /// If the caller and the callee have different limits, the lower one applies.
@@ -154,6 +159,7 @@ impl TransportConfig {
             defers_appends: true,
             pool: Pool::default(),
             queue: QueueLimits::default(),
+            large_bytes: 64 << 10,
             call_bytes_max: 16 << 20,
             snapshot_limits: SnapshotLimits::default(),
             timeouts: Timeouts::default(),

@@ -237,17 +237,18 @@ async fn a_member_without_groups_refuses_them() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_peer_causes_few_events_for_all_groups() {
+async fn a_dead_peer_causes_few_events_and_none_for_a_quiet_group() {
     let network = Network::default();
     network.set(&url("host2"), Endpoint::Refuses);
     let one = Host::start(1, &network, |_| {});
-    let quiet = one.add_group(1);
+    let [quiet, busy] = [1, 2].map(|group| one.add_group(group));
     one.transport.add_peer(TWO, &[url("host2")]).unwrap();
     for _ in 0..10_000 {
         let _ = one.send(2, &append(9, &[1]));
         sleep(ms(1)).await;
     }
     // The waits grow from 100 ms to 1 s.
-    let events = quiet.losses().len();
+    assert_eq!(quiet.losses(), []);
+    let events = busy.losses().len();
     assert!((10..=14).contains(&events), "{events}");
 }

@@ -6,7 +6,7 @@ use raftwire::transport::SnapshotBody;
 #[tokio::test(start_paused = true)]
 async fn a_refusal_names_the_limit_of_the_receiver() {
     for sends_parts in [true, false] {
-        let [one, _two] = pair_with(&Network::default(), |config| {
+        let [one, two] = pair_with(&Network::default(), |config| {
             config.snapshot_limits.sends_parts = sends_parts;
             config.snapshot_limits.message_bytes_max = 1000;
             config.snapshot_limits.receiving_max = 1;
@@ -22,6 +22,9 @@ async fn a_refusal_names_the_limit_of_the_receiver() {
             let last = events.last().unwrap();
             assert!(texts.iter().all(|text| last.contains(text)), "{last}");
         };
+        // Without a stream, the proposal is a request and so gets a response.
+        two.transport.forget_peer(MemberId(1));
+        sleep(ms(3000)).await;
         one.send_all(&[proposal(100_000)]);
         sleep(ms(1000)).await;
         has_reported(["is above the limit 70000", "TransportConfig::codec.limits"]);

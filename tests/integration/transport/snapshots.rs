@@ -393,7 +393,9 @@ async fn sends_a_file_over_tcp() {
             file.set_len(len as u64 + 7).unwrap();
             file.seek(SeekFrom::Start(7)).unwrap();
             let body = SnapshotBody::file(file.try_clone().unwrap()).unwrap();
-            file.set_len((len as i64 + 7 + changed_len) as u64).unwrap();
+            if changed_len != 0 {
+                file.set_len((len as i64 + 7 + changed_len) as u64).unwrap();
+            }
             one.transport.send_snapshot(&snapshot(9, 10), body).unwrap();
             let outcomes = gather("outcomes", 1, || one.recorder.snapshots()).await;
             let databases = gather("databases", 1, || two.recorder.databases()).await;

@@ -438,6 +438,8 @@ fn start_transport<S: StateMachine>(
     settings.trusts_network = config.trusts_network;
     settings.urls = config.urls().to_vec();
     settings.redial.wait_max = REDIAL_WAIT_MAX;
+    // All messages take the stream, as in etcd. As requests, only one read would pass in each round trip.
+    settings.large_bytes = usize::MAX;
     adjust(&mut settings);
     let transport = Transport::new(settings)?;
     removed.for_each(|member| transport.remove_peer(member));

@@ -95,7 +95,8 @@ impl Member {
     pub(crate) fn new(dialect: Dialect, tls: Option<Tls>) -> Self {
         let mut config = TransportConfig::new(OURS, CLUSTER);
         config.codec.dialect = dialect;
-        // The digests are over proposals in their order.
+        // The digests are over the messages of a stream, so none may be posted.
+        config.large_bytes = usize::MAX;
         // A busy machine answers probes late, and that is an event.
         config.timeouts.probe = Duration::ZERO;
         // If a request takes too long, we repeat it. Then etcd may answer the old one last, and use its connection for
