@@ -324,7 +324,7 @@ mod tests {
         let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (socket, (_waiting, canceled)) = (Box::new(socket) as BoxSocket, oneshot::channel());
         // Every kernel refuses a directory.
-        let file = File::open("/").unwrap();
+        let file = std::fs::File::open("/").unwrap();
         assert_eq!(send_file(&socket, &file, 0..10, Duration::MAX, canceled).unwrap(), 0);
     }
 
