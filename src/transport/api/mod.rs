@@ -45,6 +45,7 @@ use crate::{GroupId, MemberId};
 use std::fmt;
 use std::future::Future;
 use std::net::{SocketAddr, TcpListener};
+use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::Arc;
 use tokio::runtime::Handle;
@@ -226,8 +227,9 @@ impl<M: TransportMessage> Transport<M> {
         // No task must keep the transport alive.
         let tasks = Arc::downgrade(&self.tasks);
         let [same_tasks, waking] = [tasks.clone(), tasks.clone()];
-        let wake =
-            Waker(Box::new(move |peer| _ = waking.upgrade().map(|it| it.state().wake(peer))));
+        let wake = Waker(AssertUnwindSafe(Box::new(move |peer| {
+            _ = waking.upgrade().map(|it| it.state().wake(peer))
+        })));
         self.peers.waker.get_or_init(|| wake);
         let starter = Starter {
             task: Box::new(move |task| _ = tasks.upgrade().map(|it| it.state().spawn(|_| task))),

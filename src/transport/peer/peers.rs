@@ -98,7 +98,7 @@ impl Peers {
     /// Starts the tasks of the peer, if it rests.
     pub(crate) fn wake(&self, peer: &Arc<Peer>) {
         if let Some(Waker(wake)) = self.waker.get().filter(|_| peer.is_resting()) {
-            wake(peer);
+            wake.0(peer);
         }
     }
 

@@ -5,6 +5,7 @@
 use super::Peer;
 use crate::transport::StreamKind;
 use std::fmt;
+use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -29,7 +30,9 @@ pub(crate) struct Rest {
 }
 
 /// Starts the tasks of a resting peer. It takes the lock of the tasks, so the caller must not hold that of the peers.
-pub(crate) struct Waker(pub(crate) Box<Wake>);
+///
+/// That lock survives a panic. `Metrics` holds the peers, and stays unwind safe this way.
+pub(crate) struct Waker(pub(crate) AssertUnwindSafe<Box<Wake>>);
 
 type Wake = dyn Fn(&Arc<Peer>) + Send + Sync;
 
