@@ -4,7 +4,7 @@
 
 use super::figures::Figure;
 use super::{Outcome, limits, mean};
-use crate::scene::{Event, Raft, Scene};
+use crate::scene::{Event, Raft, Scene, Who};
 
 /// A figure that is clearly worse.
 pub(super) struct Case<'a> {
@@ -17,8 +17,12 @@ pub(super) struct Case<'a> {
 /// Returns what the cause costs in the figure of a case, if the exception applies.
 type Cost = fn(&Case<'_>) -> Option<f64>;
 
-const EXCEPTIONS: [(&str, Cost); 3] =
-    [("handshakes", handshakes), ("larger log", larger_log), ("purged log", purged_log)];
+const EXCEPTIONS: [(&str, Cost); 4] = [
+    ("handshakes", handshakes),
+    ("larger log", larger_log),
+    ("purged log", purged_log),
+    ("open connection", open_connection),
+];
 
 impl Case<'_> {
     /// Returns the name of an exception that explains this case alone.
@@ -47,7 +51,7 @@ fn handshakes(case: &Case<'_>) -> Option<f64> {
 
 /// Large writes fail on tonic, and commit on raftwire. So only our nodes have to fetch them, once each.
 fn larger_log(case: &Case<'_>) -> Option<f64> {
-    let bytes = case.more(|it| it.large_bytes);
+    let bytes = case.more(|it| it.large_bytes).min(-case.more(|it| it.failed_large_bytes));
     match case.figure.name {
         "bytes" => Some(bytes * (case.scene.nodes + case.scene.joins()) as f64),
         "catching up" => Some(case.transfer_ms(bytes)),
@@ -71,4 +75,16 @@ fn purged_log(case: &Case<'_>) -> Option<f64> {
         "catching up" => Some(ms),
         _ => None,
     }
+}
+
+/// A write that has left for a leader without power fails, because it may have been applied. That is so on any network.
+/// But with slow name lookups, tonic has often not connected to that leader yet. Its write is unsent, and may be repeated.
+fn open_connection(case: &Case<'_>) -> Option<f64> {
+    let losses = case.scene.events.iter().map(|event| match *event {
+        Event::Restart { who: Who::Leader, times, loses_power: true, .. } => f64::from(times),
+        _ => 0.0,
+    });
+    let applies = case.scene.raft != Raft::RaftRs && case.scene.lookup_ms() > 0;
+    (applies && case.figure.name == "failed writes")
+        .then(|| losses.sum::<f64>() * case.scene.groups as f64)
 }

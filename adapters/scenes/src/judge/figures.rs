@@ -21,7 +21,7 @@ pub(super) const FIGURES: [Figure; 12] = [
     figure("bytes", |it| it.sent_bytes, limits::BYTES),
     figure("slowest landing", |it| it.seen.landing_ms, limits::TIME_MS),
     figure("late landing", |it| it.seen.late_ms, limits::TIME_MS),
-    figure("overtaken", |it| it.seen.overtaken, limits::RARE),
+    figure("overtaken", |it| if it.promises_order { 0 } else { it.seen.overtaken }, limits::RARE),
     figure("old values", |it| it.seen.old_values, limits::WRITES),
     figure("repeats", |it| it.seen.repeats, limits::WRITES),
     figure("failed beside", |it| it.seen.failed_beside, limits::RARE),

@@ -102,6 +102,8 @@ mod tests {
         assert_eq!(found(|it| it.groups[0].applied[0].truncate(2)), ["lost"]);
         assert_eq!(found(|it| it.groups[0].applied[0].push(1)), ["doubled"]);
         assert_eq!(found(|it| it.groups[0].applied[1].reverse()), ["diverged"]);
+        let swap = |it: &mut Outcome| (it.promises_order, it.seen.overtaken) = (true, 1);
+        assert_eq!(found(swap), ["out of order"]);
         assert_eq!(found(|it| it.ghost_writes = 1), ["old process"]);
         assert_eq!(found(|it| it.calm.dials = vec![4]), ["dials go on"]);
         assert_eq!(found(|it| it.calm.tasks_per_pair = (4.0, 6.0)), ["tasks go on"]);
@@ -137,6 +139,13 @@ mod tests {
         };
         assert_eq!(verdict(15_500, 1), (1, 0));
         assert_eq!([verdict(15_500, 0), verdict(17_000, 1), verdict(30_000, 2)], [(0, 1); 3]);
+    }
+
+    #[test]
+    fn a_larger_log_is_an_exception_only_if_tonic_has_lost_the_writes() {
+        let plant = |it: &mut Outcome| (it.large_bytes, it.catch_up_ms) = (250 << 20, 2000);
+        assert!(kinds(plant, Outcome { failed_large_bytes: 250 << 20, ..sound() }).is_empty());
+        assert_eq!(kinds(plant, sound()), ["catching up"]);
     }
 
     #[test]

@@ -25,8 +25,12 @@ pub(crate) struct Outcome {
     pub(crate) handshakes: u64,
     /// The entries and snapshots, once for each node.
     pub(crate) needed_bytes: u64,
-    /// The data of the applied writes that are larger than a steady one.
+    /// The data of the acknowledged writes that are larger than a steady one.
     pub(crate) large_bytes: u64,
+    /// The data of such writes that have failed, and that no node has applied.
+    pub(crate) failed_large_bytes: u64,
+    /// Whether the writes of each node must land in order. raftwire promises that, except during a switch.
+    pub(crate) promises_order: bool,
     /// The snapshots that were installed, or at least sent.
     pub(crate) snapshots: u64,
     pub(crate) duration_ms: u64,
@@ -84,6 +88,9 @@ impl Outcome {
         faults.extend(self.groups.iter().filter_map(Group::fault));
         if self.ghost_writes > 0 {
             faults.push(format!("old process: it has applied {} new writes", self.ghost_writes));
+        }
+        if self.promises_order && self.seen.overtaken > 0 {
+            faults.push(format!("out of order: {} writes were overtaken", self.seen.overtaken));
         }
         faults
     }

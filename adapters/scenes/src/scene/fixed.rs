@@ -33,6 +33,10 @@ pub(super) fn fixed(name: &str) -> Option<Scene> {
             let outage = Event::SidecarDown { who: Who::Follower(0), ms: 4000 };
             return Some(impatient(Habit::MovesOn { after_ms: 3000 }, outage));
         }
+        "frozen-leader" => {
+            let freeze = Event::Freeze { who: Who::Leader, ms: 4000 };
+            return Some(impatient(Habit::MovesOn { after_ms: 1000 }, freeze));
+        }
         "burst-in-stall" => (Raft::RaftRs, None, burst(30, [100 << 10; 2], 26, 800)),
         "mixed-burst" => (Raft::Openraft010, None, burst(60, [100, 20_000], 0, 0)),
         "large-answer" => {

@@ -1,5 +1,6 @@
 //! Computes what the clients have seen from the record of their writes.
 
+use super::WRITE_BYTES;
 use super::clients::{Role, Write};
 use crate::judge::Seen;
 use crate::trace::trace;
@@ -10,7 +11,7 @@ pub(super) struct History<'a> {
     pub(super) writes: &'a [Write],
     pub(super) first_number: usize,
     pub(super) end_ms: u64,
-    /// Whether all writes at one node count as those of one client. raft-rs proposes them in order.
+    /// Whether all writes at one node count as those of one client. Otherwise only a burst has an order.
     pub(super) is_one_client_per_node: bool,
 }
 
@@ -33,6 +34,12 @@ impl History<'_> {
             failed_beside: beside().filter(|it| it.has_failed()).count() as u64,
             wait_beside_ms: beside().filter_map(wait_ms).max().unwrap_or(0),
         }
+    }
+
+    /// Adds up the writes that are larger than a steady one.
+    pub(super) fn large_bytes(&self, counts: fn(&Write) -> bool) -> u64 {
+        let sizes = self.writes.iter().filter(|it| counts(it)).map(|it| it.request.bytes);
+        sizes.filter(|it| *it > WRITE_BYTES).sum::<usize>() as u64
     }
 
     fn numbered(&self) -> impl DoubleEndedIterator<Item = (usize, &Write)> {

@@ -113,7 +113,9 @@ impl World {
     }
 
     fn write(&mut self, id: u64, request: Request) {
-        self.needed_bytes += (request.bytes * self.ips.len() + request.answer_bytes) as u64;
+        if !matches!(request.role, Role::Repeat { .. }) {
+            self.needed_bytes += (request.bytes * self.ips.len() + request.answer_bytes) as u64;
+        }
         self.clients.write(&self.nodes[&id], request, self.now_ms);
     }
 

@@ -1,7 +1,8 @@
 //! The phases of a run, and what is measured in each.
 
+use super::clients::Write;
 use super::history::History;
-use super::{Down, WRITE_BYTES, World};
+use super::{Down, World};
 use crate::judge::{Calm, Group, Outcome, limits};
 use crate::net;
 use crate::scene::{Raft, Scene};
@@ -36,18 +37,18 @@ pub(crate) fn run(scene: Scene, on_raftwire: bool, luck: u64) -> Outcome {
     outcome.lost_elections =
         ((world.rounds.len() - rounds) as u64).saturating_sub(outcome.elections);
     world.record_landings();
+    outcome.promises_order = on_raftwire && world.scene.old_nodes.is_empty();
     let history = History {
         writes: &world.clients.writes[first_write..],
         first_number: first_write,
         end_ms: world.now_ms,
-        is_one_client_per_node: world.scene.raft == Raft::RaftRs,
+        is_one_client_per_node: outcome.promises_order || world.scene.raft == Raft::RaftRs,
     };
     outcome.seen = history.seen();
     outcome.groups = world.groups().map(|group| world.group(group)).collect();
     outcome.snapshots = (SNAPSHOTS.get() - snapshots).max(SENT_SNAPSHOTS.get() - sent);
-    let landed = history.writes.iter().filter(|it| it.landing.is_some());
-    outcome.large_bytes =
-        landed.map(|it| it.request.bytes).filter(|it| *it > WRITE_BYTES).sum::<usize>() as u64;
+    outcome.large_bytes = history.large_bytes(Write::has_succeeded);
+    outcome.failed_large_bytes = history.large_bytes(|it| it.has_failed() && it.landing.is_none());
     if on_raftwire && outcome.down.is_none() {
         outcome.calm = world.calm_down(tasks);
     }
