@@ -223,6 +223,9 @@ macro_rules! __declare_raft {
                         $crate::Input::Message(it) if it.to() != node.raft.id => {
                             return __raft::Result::Err(__raft::Error::StepPeerNotFound);
                         }
+                        $crate::Input::Message(it) if it.is_proposal() && node.raft.state != __raft::StateRole::Leader => {
+                            return __raft::Result::Err(__raft::Error::ProposalDropped);
+                        }
                         $crate::Input::Message(it) => <Self as $crate::Drives<_>>::step(node, it.into_message())?,
                         $crate::Input::Unreachable(replica) => node.report_unreachable(replica),
                         $crate::Input::Snapshot(replica, status) => node.report_snapshot(replica, status),

@@ -1,7 +1,7 @@
 //! What the network passes to the application.
 
 use crate::{Drives, RaftCrate, WireMessage};
-use raftwire::raftpb::RaftMessage;
+use raftwire::raftpb::{MessageType, RaftMessage};
 use std::marker::PhantomData;
 
 /// What the network has to tell a node. All ids are those of replicas.
@@ -22,8 +22,11 @@ impl<R: RaftCrate> Input<R> {
     ///
     /// # Errors
     ///
-    /// The node has ignored the message, and goes on. An example is a proposal while there is no leader.
+    /// The node has ignored the message, and goes on.
     /// A message for another replica, such as an earlier one on this host, fails with `StepPeerNotFound`.
+    ///
+    /// A proposal fails with `ProposalDropped` unless the node leads. raft-rs would pass it on to the next leader, also after
+    /// it has waited in a socket for seconds. It could then replace a newer value.
     pub fn apply<N>(self, node: &mut N) -> Result<(), R::Error>
     where
         R: Drives<N>,
@@ -44,6 +47,12 @@ impl<R: RaftCrate> Received<R> {
     #[must_use]
     pub fn to(&self) -> u64 {
         self.0.head().to.0
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_proposal(&self) -> bool {
+        self.0.head().message_type == MessageType::PROP
     }
 
     /// Returns the message of raft-rs, which no longer counts against the budget. With prost, this copies its payloads.

@@ -60,7 +60,7 @@ fn writes_that_are_repeated_while_the_leader_is_dead_are_applied_once() {
 
 #[test]
 fn a_write_that_was_given_up_replaces_no_newer_value() {
-    scenes(&["newer-values"]);
+    scenes(&["newer-values", "frozen-leader"]);
 }
 
 #[test]

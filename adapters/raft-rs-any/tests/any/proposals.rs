@@ -116,6 +116,21 @@ async fn a_write_that_was_given_up_does_not_replace_a_newer_one() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_deposed_leader_does_not_pass_an_old_proposal_on() {
+    let mut cluster = Cluster::start(100 * MIB).await;
+    cluster.nodes[0].raw.transfer_leader(2);
+    cluster.run(1000).await;
+    assert!(cluster.nodes.iter().all(|node| node.raw.raft.leader_id == 2));
+    // This is what node 1 sees if it reads an old proposal only after it has heard its successor.
+    cluster.nodes[2].raw.raft.leader_id = 1;
+    cluster.propose(3, b'o', 8);
+    cluster.nodes[2].raw.raft.leader_id = 2;
+    cluster.propose(3, b'n', 8);
+    cluster.run(1000).await;
+    assert_eq!(cluster.applied(3), b"n");
+}
+
+#[tokio::test(start_paused = true)]
 async fn proposals_keep_their_order_during_a_slow_sync_of_the_leader() {
     let mut cluster = Cluster::start(100 * MIB).await;
     cluster.stall_leader(300);
