@@ -4,7 +4,7 @@
 
 use super::figures::Figure;
 use super::{Outcome, limits, mean};
-use crate::scene::{Event, Raft, Scene, Who};
+use crate::scene::{Event, Habit, Raft, Scene, WRITE_INTERVAL_MS, WRITES_BESIDE, Who};
 
 /// A figure that is clearly worse.
 pub(super) struct Case<'a> {
@@ -17,11 +17,14 @@ pub(super) struct Case<'a> {
 /// Returns what the cause costs in the figure of a case, if the exception applies.
 type Cost = fn(&Case<'_>) -> Option<f64>;
 
-const EXCEPTIONS: [(&str, Cost); 4] = [
+const EXCEPTIONS: [(&str, Cost); 7] = [
     ("handshakes", handshakes),
+    ("redials", redials),
     ("larger log", larger_log),
+    ("busy link", busy_link),
     ("purged log", purged_log),
     ("open connection", open_connection),
+    ("quick election", quick_election),
 ];
 
 impl Case<'_> {
@@ -37,6 +40,12 @@ impl Case<'_> {
         mean(self.ours, figure) - mean(self.theirs, figure)
     }
 
+    /// Returns the size of the large writes that fail on tonic, and succeed on raftwire.
+    fn saved_bytes(&self) -> Option<f64> {
+        let bytes = self.more(|it| it.large_bytes).min(-self.more(|it| it.failed_large_bytes));
+        (bytes > 0.0).then_some(bytes)
+    }
+
     fn transfer_ms(&self, bytes: f64) -> f64 {
         bytes * 1000.0 / self.scene.slowest_link().bytes_per_second as f64
     }
@@ -49,12 +58,45 @@ fn handshakes(case: &Case<'_>) -> Option<f64> {
         .then(|| (reunions * limits::HANDSHAKES_PER_PEER * limits::HANDSHAKE_BYTES) as f64)
 }
 
+/// raftwire dials a peer often, so that a node that is back hears its leader before it stands for election.
+/// A broken sidecar accepts each dial. With TLS, the dial then costs the first message of a handshake.
+fn redials(case: &Case<'_>) -> Option<f64> {
+    let ms = case.scene.events.iter().map(|event| match *event {
+        Event::Sidecar { ms, .. } => ms,
+        Event::SidecarDown { ms, .. } => 2 * ms,
+        _ => 0,
+    });
+    let dials = ms.sum::<u64>() / limits::REDIAL_MS * (case.scene.nodes - 1);
+    (case.figure.name == "bytes" && case.scene.has_tls)
+        .then(|| (dials * limits::HELLO_BYTES) as f64)
+}
+
 /// Large writes fail on tonic, and commit on raftwire. So only our nodes have to fetch them, once each.
 fn larger_log(case: &Case<'_>) -> Option<f64> {
-    let bytes = case.more(|it| it.large_bytes).min(-case.more(|it| it.failed_large_bytes));
+    let bytes = case.saved_bytes()?;
     match case.figure.name {
         "bytes" => Some(bytes * (case.scene.nodes + case.scene.joins()) as f64),
         "catching up" => Some(case.transfer_ms(bytes)),
+        _ => None,
+    }
+}
+
+/// Large writes fail on tonic, because they cost the leader its term. The writes behind them in the log or the queue are lost too.
+/// raftwire commits all of them in order. So the small ones wait for the link, and some of their clients give up meanwhile.
+fn busy_link(case: &Case<'_>) -> Option<f64> {
+    let is_forwarded = case.scene.events.iter().any(|event| {
+        matches!(event, Event::LargeEntries { at, .. } | Event::Burst { at, .. } if !matches!(at, Who::Leader))
+    });
+    let time_ms = |bytes| case.transfer_ms(bytes) * if is_forwarded { 2.0 } else { 1.0 };
+    let ms = time_ms(case.saved_bytes()?);
+    let writes = ms / WRITE_INTERVAL_MS as f64 * case.scene.groups as f64;
+    match (case.figure.name, case.scene.habit) {
+        ("longest wait" | "slowest landing" | "late landing", _) => Some(ms),
+        ("old values", _) => Some(writes),
+        // On average, a write waits for half of the load.
+        ("repeats", Habit::Repeats { after_ms }) => {
+            Some(writes * time_ms(mean(case.ours, |it| it.large_bytes)) / 2.0 / after_ms as f64)
+        }
         _ => None,
     }
 }
@@ -87,4 +129,20 @@ fn open_connection(case: &Case<'_>) -> Option<f64> {
     let applies = case.scene.raft != Raft::RaftRs && case.scene.lookup_ms() > 0;
     (applies && case.figure.name == "failed writes")
         .then(|| losses.sum::<f64>() * case.scene.groups as f64)
+}
+
+/// openraft 0.9 syncs each entry alone, and sends no heartbeat meanwhile. So many writes at once cause an election on any network.
+/// On raftwire another node wins it, and those writes fail. With slow name lookups, the followers on tonic cannot
+/// reach each other in time. The old leader wins again, and commits them.
+fn quick_election(case: &Case<'_>) -> Option<f64> {
+    let Scene { raft, sync_ms, events, .. } = case.scene;
+    let writes = events.iter().map(|event| match *event {
+        Event::LargeEntries { count, .. } | Event::Burst { count, .. } => count,
+        Event::LargeAnswers { count, .. } => count + (count + 2) * WRITES_BESIDE,
+        _ => 0,
+    });
+    let applies = *raft == Raft::Openraft09 && *sync_ms > 0 && case.scene.lookup_ms() > 0;
+    let both_elect = case.ours.iter().chain(case.theirs).all(|it| it.elections > 0);
+    (applies && both_elect && matches!(case.figure.name, "failed writes" | "failed beside"))
+        .then(|| f64::from(writes.sum::<u32>()))
 }

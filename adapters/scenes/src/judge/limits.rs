@@ -45,6 +45,10 @@ pub(super) const IDLE_BYTES_PER_MS: u64 = 60;
 pub(super) const HANDSHAKES_PER_PEER: u64 = 8;
 pub(super) const HANDSHAKE_BYTES: u64 = 4000;
 
+/// How often a node dials a peer that ends each connection, and the size of the first message of TLS.
+pub(super) const REDIAL_MS: u64 = 50;
+pub(super) const HELLO_BYTES: u64 = 1600;
+
 /// A role or a forwarded write adds a few tasks. A forgotten peer leaves a third more than a cluster of three has.
 pub(super) const TASKS_FACTOR: f64 = 1.25;
 

@@ -8,6 +8,9 @@ use crate::net::Link;
 /// This often the next node gets one write for each group.
 pub(crate) const WRITE_INTERVAL_MS: u64 = 200;
 
+/// This many small writes come before, between and after those with a large answer, and again a moment later.
+pub(crate) const WRITES_BESIDE: u32 = 10;
+
 /// How long a client waits in all, unless the scene has large loads. It is the default of the `Forwarder`.
 pub(crate) const PATIENCE_MS: u64 = 10_000;
 

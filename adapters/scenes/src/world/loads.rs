@@ -3,7 +3,7 @@
 use super::clients::{Request, Role};
 use super::{Down, WRITE_BYTES, World};
 use crate::net;
-use crate::scene::{Habit, PATIENCE_MS, WRITE_INTERVAL_MS, Who};
+use crate::scene::{Habit, PATIENCE_MS, WRITE_INTERVAL_MS, WRITES_BESIDE, Who};
 
 /// The patience of a small write beside a large answer. Most large answers of a scene take longer.
 const BESIDE_PATIENCE_MS: u64 = 3000;
@@ -77,7 +77,6 @@ impl World {
         self.wait_for_results(first)
     }
 
-    /// Ten small writes come before, between and after those with a large answer.
     pub(super) fn large_answers(&mut self, at: Who, count: u32, bytes: usize) -> Result<(), Down> {
         let (id, first) = (self.find(at), self.clients.writes.len());
         let large = Request { answer_bytes: bytes, ..self.request(Role::Single, WRITE_BYTES) };
@@ -88,14 +87,14 @@ impl World {
             ..large
         };
         for index in 0..=count {
-            (0..10).for_each(|_| self.write(id, small));
+            (0..WRITES_BESIDE).for_each(|_| self.write(id, small));
             if index < count {
                 self.write(id, large);
             }
         }
         // These begin while the answers are under way.
         self.pass(200);
-        (0..10).for_each(|_| self.write(id, small));
+        (0..WRITES_BESIDE).for_each(|_| self.write(id, small));
         self.wait_for_results(first)
     }
 
