@@ -1,6 +1,6 @@
 //! Stands in for raft-rs with `prost-codec`, which the workspace cannot have. `tests/builds` tests the real one.
 
-pub(crate) use raft::{Error, ProgressState, Result, SnapshotStatus, Storage};
+pub(crate) use raft::{Error, ProgressState, Result, SnapshotStatus, StateRole, Storage};
 use std::ops::{Deref, DerefMut};
 
 pub(crate) struct RawNode<S: Storage>(pub raft::RawNode<S>);
