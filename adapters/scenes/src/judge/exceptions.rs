@@ -17,7 +17,7 @@ pub(super) struct Case<'a> {
 /// Returns what the cause costs in the figure of a case, if the exception applies.
 type Cost = fn(&Case<'_>) -> Option<f64>;
 
-const EXCEPTIONS: [(&str, Cost); 7] = [
+const EXCEPTIONS: [(&str, Cost); 9] = [
     ("handshakes", handshakes),
     ("redials", redials),
     ("larger log", larger_log),
@@ -25,6 +25,8 @@ const EXCEPTIONS: [(&str, Cost); 7] = [
     ("purged log", purged_log),
     ("open connection", open_connection),
     ("quick election", quick_election),
+    ("no queue", no_queue),
+    ("leader's log", leaders_log),
 ];
 
 impl Case<'_> {
@@ -131,18 +133,40 @@ fn open_connection(case: &Case<'_>) -> Option<f64> {
         .then(|| losses.sum::<f64>() * case.scene.groups as f64)
 }
 
-/// openraft 0.9 syncs each entry alone, and sends no heartbeat meanwhile. So many writes at once cause an election on any network.
+/// openraft 0.9 syncs each entry alone, and sends no heartbeat meanwhile. So a hanging sync, or many writes at once, cause an election on any network.
 /// On raftwire another node wins it, and those writes fail. With slow name lookups, the followers on tonic cannot
 /// reach each other in time. The old leader wins again, and commits them.
 fn quick_election(case: &Case<'_>) -> Option<f64> {
     let Scene { raft, sync_ms, events, .. } = case.scene;
     let writes = events.iter().map(|event| match *event {
+        Event::Burst { count, stall_ms: 1.., .. } => count,
+        _ if *sync_ms == 0 => 0,
         Event::LargeEntries { count, .. } | Event::Burst { count, .. } => count,
         Event::LargeAnswers { count, .. } => count + (count + 2) * WRITES_BESIDE,
         _ => 0,
     });
-    let applies = *raft == Raft::Openraft09 && *sync_ms > 0 && case.scene.lookup_ms() > 0;
+    let applies = *raft == Raft::Openraft09 && case.scene.lookup_ms() > 0;
     let both_elect = case.ours.iter().chain(case.theirs).all(|it| it.elections > 0);
     (applies && both_elect && matches!(case.figure.name, "failed writes" | "failed beside"))
         .then(|| f64::from(writes.sum::<u32>()))
+}
+
+/// With slow name lookups, tonic keeps proposals in its queue until it has connected, and then delivers them late.
+/// raftwire keeps none for a leader that is down. So if leaders restart one after the other, each attempt of a client may be lost.
+fn no_queue(case: &Case<'_>) -> Option<f64> {
+    let restarts = case.scene.events.iter().map(|event| match *event {
+        Event::Restart { who: Who::Leader, times: times @ 2.., .. } => f64::from(times),
+        _ => 0.0,
+    });
+    let applies = case.scene.raft == Raft::RaftRs && case.scene.lookup_ms() > 0;
+    (applies && case.figure.name == "failed writes" && case.more(|it| it.seen.late_ms) < 0.0)
+        .then(|| restarts.sum::<f64>() * case.scene.groups as f64)
+}
+
+/// A leader of raft-rs appends its own client's write at once. If it loses its term before the commit, the write lands after
+/// the next election. No network has held it. That is more frequent on raftwire, where a returning node may reach a follower first.
+fn leaders_log(case: &Case<'_>) -> Option<f64> {
+    let has_cut = case.scene.events.iter().any(|it| matches!(it, Event::Cut { .. }));
+    (case.scene.raft == Raft::RaftRs && has_cut && case.figure.name == "late landing")
+        .then(|| mean(case.ours, |it| it.seen.late_ms - it.seen.late_forwarded_ms))
 }

@@ -49,6 +49,9 @@ pub(super) const HANDSHAKE_BYTES: u64 = 4000;
 pub(super) const REDIAL_MS: u64 = 50;
 pub(super) const HELLO_BYTES: u64 = 1600;
 
+/// A run that has sent this much more than its nodes need stays down. Repeating large appends for a minute takes minutes of CPU.
+pub(crate) const WASTED_BYTES_MAX: u64 = 1 << 30;
+
 /// A role or a forwarded write adds a few tasks. A forgotten peer leaves a third more than a cluster of three has.
 pub(super) const TASKS_FACTOR: f64 = 1.25;
 

@@ -52,6 +52,8 @@ pub(crate) struct Seen {
     pub(crate) landing_ms: u64,
     /// The longest time from giving up a write until it has landed.
     pub(crate) late_ms: u64,
+    /// The same, without the writes that began at a leader.
+    pub(crate) late_forwarded_ms: u64,
     /// The writes that have landed after a later write of the same client.
     pub(crate) overtaken: u64,
     /// The writes that were given up, and have landed after the newer value of their client.

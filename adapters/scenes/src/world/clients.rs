@@ -49,6 +49,7 @@ pub(super) struct Write {
     pub(super) request: Request,
     pub(super) node: u64,
     pub(super) begin_ms: u64,
+    pub(super) is_at_leader: bool,
     pub(super) result: Option<(u64, bool)>,
     /// When the client has left the node.
     pub(super) left_ms: Option<u64>,
@@ -64,7 +65,14 @@ impl Clients {
     pub(super) fn write(&mut self, process: &Process, request: Request, now_ms: u64) {
         let Request { role, group, bytes, answer_bytes, patience_ms } = request;
         let number = self.writes.len();
-        self.writes.push(Write { request, node: process.id, begin_ms: now_ms, ..Write::default() });
+        let is_at_leader = process.replicas[group].leading_term().is_some();
+        self.writes.push(Write {
+            request,
+            node: process.id,
+            begin_ms: now_ms,
+            is_at_leader,
+            ..Write::default()
+        });
         let command = Command { number: number as u64, filler: Filler(bytes), answer_bytes };
         let (written, results) = (process.replicas[group].write(command), self.results.0.clone());
         process.spawn(async move {

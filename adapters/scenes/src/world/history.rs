@@ -22,12 +22,14 @@ impl History<'_> {
         let late_ms = |it: &Write| it.landing?.0.checked_sub(it.given_up_ms()?);
         let beside = || self.writes.iter().filter(|it| it.request.role == Role::Beside);
         let wait_ms = |it: &Write| Some(it.result?.0 - it.begin_ms);
+        let forwarded = self.writes.iter().filter(|it| !it.is_at_leader);
         Seen {
             failed_writes: self.failed(),
             longest_wait_ms,
             // Otherwise a network would look fast because it loses its slow writes.
             landing_ms: self.writes.iter().filter_map(landing_ms).fold(longest_wait_ms, u64::max),
             late_ms: self.writes.iter().filter_map(late_ms).max().unwrap_or(0),
+            late_forwarded_ms: forwarded.filter_map(late_ms).max().unwrap_or(0),
             overtaken: self.overtaken(),
             old_values: self.old_values(),
             repeats: self.repeats(),

@@ -9,6 +9,7 @@ mod process;
 
 pub(crate) use measure::run;
 
+use crate::judge::limits::WASTED_BYTES_MAX;
 use crate::net::{self, Ip};
 use crate::scene::{Scene, WRITE_INTERVAL_MS, Who};
 use crate::service::{self, Disk, Setup, name_of};
@@ -177,6 +178,12 @@ impl World {
         while !is_done(self) {
             if self.now_ms - begin_ms > limit_ms {
                 return Err(format!("{what} after {} s", limit_ms / 1000));
+            }
+            if net::with(|net| net.sent_bytes) > self.needed_bytes + WASTED_BYTES_MAX {
+                return Err(format!(
+                    "{what} after {} MiB of needless bytes",
+                    WASTED_BYTES_MAX >> 20
+                ));
             }
             self.pass(20);
         }
