@@ -3,7 +3,7 @@
 //! The leader encodes and decodes its own commands too. So no command enters the log that the followers cannot decode. Such an
 //! entry would stop the replication for good. The format may also refuse a command that would arrive changed.
 //!
-//! Each write of another node is a call of its own, so it has its own deadline, answer and error. The [`line`] keeps the writes of
+//! Each write of another node is a call of its own, so it has its own deadline, answer and error. The [`line`](mod@line) keeps the writes of
 //! a node in their order. At the leader, the [`intake`] passes the writes of all nodes to raft in batches, and may pack them.
 
 mod expiry;
