@@ -13,7 +13,7 @@ async fn open(rate: Option<usize>, set: fn(&mut TransportConfig)) -> (Arc<Line>,
 }
 
 /// A large append and a large proposal take 17 s. Heartbeats and votes wait for the turns of other connections
-/// only, which is 16 ms each.
+/// only, which is 16 ms each. When they return to the stream, its socket still has the end of the proposal.
 #[tokio::test(start_paused = true)]
 async fn small_messages_are_on_time_while_8_mib_pass_a_line_of_1_mb_per_second() {
     let (_line, [one, two]) = open(Some(1_000_000), |_| {}).await;
@@ -38,9 +38,11 @@ async fn small_messages_are_on_time_while_8_mib_pass_a_line_of_1_mb_per_second()
     }
     let delays = delays.lock().unwrap();
     assert_eq!(delays.len(), 200);
-    let longest = delays.iter().max().unwrap();
-    assert!(*longest <= ms(100), "{longest:?}");
     let large = large.lock().unwrap();
+    for (tick, delay) in (0..).zip(delays.iter()) {
+        let is_at_end = large.iter().any(|end| end.abs_diff(ms(100 * tick)) <= ms(200));
+        assert!(*delay <= ms(if is_at_end { 200 } else { 100 }), "{delay:?} at tick {tick}");
+    }
     assert!(large.len() == 2 && large[1] < ms(18_000), "{large:?}");
     assert_eq!(one.recorder.events("ended"), [""; 0]);
     assert_eq!(one.recorder.losses(), []);
