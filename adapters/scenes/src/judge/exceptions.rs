@@ -139,7 +139,9 @@ fn open_connection(case: &Case<'_>) -> Option<f64> {
 fn quick_election(case: &Case<'_>) -> Option<f64> {
     let Scene { raft, sync_ms, events, .. } = case.scene;
     let writes = events.iter().map(|event| match *event {
-        Event::Burst { count, stall_ms: 1.., .. } => count,
+        Event::Burst { count, stall_ms: ms @ 1.., .. } => {
+            count + u32::try_from(ms / WRITE_INTERVAL_MS).unwrap_or(0)
+        }
         _ if *sync_ms == 0 => 0,
         Event::LargeEntries { count, .. } | Event::Burst { count, .. } => count,
         Event::LargeAnswers { count, .. } => count + (count + 2) * WRITES_BESIDE,
