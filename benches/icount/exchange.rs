@@ -41,7 +41,8 @@ impl Exchange {
             let (mut config, other) =
                 (TransportConfig::new(MemberId(id), ClusterId(7)), Arc::new(Other::default()));
             (config.has_groups, config.is_duplex) = (has_groups, is_duplex);
-            (config.dial, config.trusts_network) = (Some(other.clone()), true);
+            config.dial = Some(other.clone());
+            config.trusts_network = true;
             let transport = Transport::new(config).expect("valid settings");
             let url = "http://127.0.0.1:1".parse().expect("a URL");
             transport.add_peer(MemberId(3 - id), &[url]).expect("a peer");
