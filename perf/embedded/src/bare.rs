@@ -184,7 +184,7 @@ pub(super) fn read<T: Flat>(socket: ReadHalf) -> BoxStream<'static, T> {
     let next = |(mut reader, mut head): (Reader, Vec<u8>)| async move {
         Some((reader.message(&mut head).await.ok()?, (reader, head)))
     };
-    stream::unfold((reader, Vec::new()), next).boxed()
+    stream::unfold((reader, Vec::new()), next).fuse().boxed()
 }
 
 struct Reader {

@@ -59,7 +59,7 @@ pub(super) fn read<T: Flat>(socket: ReadHalf) -> BoxStream<'static, T> {
     let next = |(mut received, mut socket): (Received, ReadHalf)| async move {
         Some((received.flat(&mut socket).await.ok()?, (received, socket)))
     };
-    stream::unfold((Received::default(), socket), next).boxed()
+    stream::unfold((Received::default(), socket), next).fuse().boxed()
 }
 
 /// A connection that alternates between a request and its answer, both encoded with postcard.
