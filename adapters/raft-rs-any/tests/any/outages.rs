@@ -91,7 +91,7 @@ async fn a_wrong_address_shows_in_the_metrics_although_the_peer_dials() {
     one.network.set_peer(2, &three.url).unwrap();
     two.network.set_peer(1, &one.url).unwrap();
     let shows = async |is_misconfigured: u8| {
-        let lines = [("reachable", 1), ("misconfigured", is_misconfigured)]
+        let lines = [("reachable", 1 - is_misconfigured), ("misconfigured", is_misconfigured)]
             .map(|(name, value)| format!(r#"raftwire_peer_{name}{{Remote="2",Node="2"}} {value}"#));
         let text = || Some(one.network.transport().metrics().to_text());
         until(|| text().filter(|text| lines.iter().all(|line| text.contains(line)))).await;
