@@ -101,7 +101,7 @@ pub fn config(id: MemberId, cluster: ClusterId) -> TransportConfig {
     config.codec.dialect = Dialect::RaftRs;
     config.is_duplex = true;
     config.names = MemberNames::new(|member| member.0.to_string());
-    // A busy follower puts many writes into one proposal. Its reads must not take a round trip each for that.
+    // A busy follower puts many writes into one proposal. With a lower limit, its reads would be posted, one in each round trip.
     config.large_bytes = 1 << 20;
     // raft-rs builds a refused snapshot again at each heartbeat. Many groups would take quadratic time to catch up.
     config.snapshot_limits.waiting_bytes_max = 64 << 20;

@@ -52,7 +52,7 @@ impl<R: RaftCrate> OldNetwork<R> {
         self.depose_old_leader(R::head(&message), is_old == Some(true));
         let mut waiting = self.waiting();
         let has_task = waiting.contains_key(&host);
-        // A client may give a proposal up, so it must not wait. A node that has a leader and no verdict has heard that
+        // A proposal must not wait, because its client may give up. If the first dial has not ended, this node has heard its
         // leader on the old network.
         let head = R::head(&message);
         if (is_dialing || has_task) && head.message_type != MessageType::PROP {

@@ -48,7 +48,7 @@ impl<M: TransportMessage> Transport<M> {
 
     /// Sets a handler that gets its calls in the order of their arrival, in the task of their connection.
     ///
-    /// It must return at once, and see to it that [`Call::answer`] follows. A request of up to 2 KiB shares its memory with others.
+    /// The handler must return at once, and call [`Call::answer`] now or later. A request of up to 2 KiB shares its memory with others.
     #[doc(hidden)]
     pub fn answer_ordered_calls(&self, name: &str, handler: impl Fn(Call) + Send + Sync + 'static) {
         self.handlers.set(name, &Handler::Ordered(Arc::new(handler)));
@@ -150,7 +150,7 @@ impl<M: TransportMessage> Transport<M> {
         if older.filter_map(Weak::upgrade).any(|it| it.has_unsent(group)) {
             return Err(ConnectionError::Replaced.into());
         }
-        // The lock keeps the ids of a sequence sorted.
+        // Take the id under the lock, so that ordered calls are queued in the order of their ids.
         let id = ORDERED | peer.calls.last_ordered.fetch_add(1, Ordering::Relaxed);
         link.begin(id, name, request, Ordered { group, sink: sink.clone(), token })?;
         Ok(id)

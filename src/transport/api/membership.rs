@@ -176,7 +176,9 @@ impl<M: TransportMessage> Transport<M> {
         }
     }
 
-    /// Says whether to keep the streams with `member` while it gets no messages. Only a few watched peers keep them.
+    /// Sets whether the streams with `member` stay open while it gets no messages.
+    ///
+    /// With more than six such peers, the transport closes idle streams anyway.
     #[doc(hidden)]
     pub fn set_watched(&self, member: MemberId, is_watched: bool) {
         if let Some(peer) = self.peers.receiver(member) {

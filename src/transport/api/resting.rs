@@ -35,7 +35,7 @@ impl<M: TransportMessage> TaskState<M> {
         all.iter().map(|peer| (peer.clone(), may_rest(peer))).collect()
     }
 
-    /// Starts the tasks of the new peers. If there are many, it only tells them that this member is up.
+    /// Starts the tasks of the new peers. A peer that may rest is only told that this member is up.
     pub(super) fn start_peers(&mut self) -> Result<(), TransportError> {
         for (peer, may_rest) in self.sleepers() {
             if may_rest && peer.rest_if_new() {
@@ -64,7 +64,7 @@ impl<M: TransportMessage> TaskState<M> {
                 continue;
             }
             peer.end_idle_calls();
-            // A peer that does not rest dials again, and keeps its own streams. Ending them again would never stop.
+            // If the peer keeps its own streams open, it dials ours again. Ending ours at each check would make it dial for ever.
             if has_begun || !peer.contact().hears() {
                 peer.end_idle_streams();
             }

@@ -32,7 +32,7 @@ pub(crate) const PIECE: u8 = 3;
 pub(crate) const CANCEL: u8 = 4;
 pub(crate) const SPARE: u8 = 6;
 
-/// No call has this id. Its cancellation says that the sender accepts [`SPARE`], and release 0.1.6 ignores it.
+/// No call has this id. A cancel frame with this id says that the sender accepts [`SPARE`], and release 0.1.6 ignores it.
 pub(crate) const KNOWS_SPARE: u64 = 0;
 
 /// A piece takes 1.3 ms at 100 Mbit/s.

@@ -31,7 +31,7 @@ pub struct Call {
     pub group: GroupId,
     /// The request. It has memory of its own, so the handler may keep it.
     pub request: Bytes,
-    /// The way back and the id of an ordered call.
+    /// The place for the answer to an ordered call, and the id of that call.
     pub(crate) reply: Option<(Arc<Replies>, u64)>,
 }
 

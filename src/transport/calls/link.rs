@@ -87,7 +87,9 @@ pub(crate) struct Ordered {
 #[derive(Default)]
 struct Sequence {
     waiting: VecDeque<(u64, Head, Bytes, Ordered)>,
-    /// How many calls are in the outbox. It keeps their order only within the class 0, so a longer request is alone there.
+    /// How many of the calls are in the outbox.
+    ///
+    /// The outbox keeps the order only of requests up to 16 KiB. So a longer request must be the only call there.
     queued: usize,
     is_long: bool,
 }

@@ -16,7 +16,7 @@ pub(crate) struct Outbox<T> {
     cancels: Vec<u64>,
     /// Whether the receiver accepts spare lanes.
     pub(crate) has_spare_lanes: bool,
-    /// Whether a body has had to wait for want of a spare lane.
+    /// Whether a body has waited because the receiver accepts no spare lanes yet.
     pub(crate) wants_spare_lanes: bool,
 }
 

@@ -1,4 +1,4 @@
-//! The way back for the answers of ordered calls, whose handlers have no task.
+//! Collects the answers to ordered calls, whose handlers have no task of their own.
 //!
 //! `connections/callee.rs` moves the answers to its outbox.
 
@@ -21,7 +21,7 @@ pub(crate) type Ready = (u64, Status, Bytes, Unwritten);
 
 pub(crate) struct Replies {
     bytes_max: usize,
-    /// Each class of lengths has its own, so that no answer waits for much longer ones.
+    /// One backlog for each class of lengths, so that no answer waits for much longer answers.
     backlogs: [Arc<Backlog>; CLASSES],
     state: Mutex<State>,
 }

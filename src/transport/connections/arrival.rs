@@ -36,7 +36,7 @@ pub(crate) async fn is_awaited<M: 'static>(context: &TaskContext<M>, peer: &Peer
     peer.unless(is_needless, asking).await.unwrap_or(false)
 }
 
-/// Answers that request. An unknown sender does not become a remote, because it has no message.
+/// Answers a peer's request for `/raftwire/arrival`. An unknown sender does not become a remote, because it has no message.
 pub(super) fn answer<M>(context: &TaskContext<M>, headers: &Headers) -> HttpResponse {
     let peer = sender(headers).and_then(|from| context.peers.find(from));
     let Some(peer) = peer.filter(|peer| !peer.is_resting()) else {

@@ -162,7 +162,7 @@ impl<M> Callee<'_, M> {
                     *cancel = None;
                 } else if was_partial
                     || self.ordered.cancel(id)
-                    // An answer in class 0 is short, and not worth the search.
+                    // An answer of up to 16 KiB is cheaper to send than to find and remove.
                     || (1..CLASSES).any(|it| self.outbox.remove(it, id).is_some())
                     || (id == KNOWS_SPARE && !replace(&mut self.outbox.has_spare_lanes, true))
                 {

@@ -69,7 +69,7 @@ impl SnapshotBody {
     /// or is sent [in parts](crate::transport::SnapshotLimits::sends_parts).
     ///
     /// If the time of its last change shows that the file was written meanwhile, the snapshot is lost and the peer discards it.
-    /// The kernel's copy can miss a write during its last few MiB.
+    /// If the kernel sends the file, this check misses a write while the last few MiB are in the socket.
     ///
     /// # Errors
     ///

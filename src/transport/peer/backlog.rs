@@ -18,7 +18,7 @@ impl Peer {
         }
     }
 
-    /// The lock of the lane's route keeps new messages behind the moved ones.
+    /// Moves the waiting messages of one lane. The caller holds the lock of its route, so no new message overtakes them.
     pub(super) fn move_lane<M: RaftMessage>(&self, lane: PipelineLane, _: &MutexGuard<'_, Way>) {
         let (posts, stream) = (self.pipeline(lane), self.queue(StreamKind::Message));
         // Raft repeats appends by itself. In etcd's dialects no peer rests, and a lane has few other messages.
@@ -48,9 +48,10 @@ impl Peer {
         }
     }
 
-    /// Returns the wait of a message for those that are still in `earlier`.
+    /// Returns what a message must wait for: the messages that are still in the queue `earlier`.
     pub(super) fn after(&self, earlier: &SendQueue, class: MessageClass) -> Option<After> {
-        // Raft does not restore the order of clients' writes. But etcd keeps none, and its clients must not wait for that.
+        // Clients' writes wait without a limit, because raft does not restore their order.
+        // In etcd's dialects, proposals keep the limit, because etcd does not order them either.
         let needs_order =
             class == MessageClass::Other || (class == MessageClass::Proposal && self.has_dialect);
         earlier.flush().map(|flushed| After::new(flushed, !needs_order))

@@ -214,7 +214,7 @@ impl Peer {
             MessageClass::Snapshot => true,
             MessageClass::Proposal if payload_bytes(message) >= self.large_bytes => {
                 let sent = self.send_otherwise(message, class, sending);
-                // The next heartbeat then looks at the stream.
+                // Make the next heartbeat check whether the proposal still fills the stream.
                 self.route(MessageClass::Heartbeat).is_changed.store(true, Ordering::Relaxed);
                 return sent;
             }

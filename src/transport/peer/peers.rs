@@ -44,7 +44,7 @@ struct Known {
     peer: Arc<Peer>,
     standing: Standing,
     usage: Usage,
-    /// The same for the messages from the member.
+    /// Tracks whether the member still sends messages.
     talking: Usage,
 }
 
@@ -190,8 +190,8 @@ impl Peers {
     /// If there are too many, the new remote replaces one that is not used. If all are used, it is ignored. So
     /// strangers cannot displace a member that has accepted messages.
     ///
-    /// A member with open streams dials again when it is displaced. So it yields only if it is silent and the new one `has_message`.
-    /// A member that waits for an answer does not yield to that dial. Otherwise they would displace each other without end.
+    /// An evicted member with open streams dials again. So evict it only if it is silent and the new member `has_message`.
+    /// That dial evicts no member that waits for an answer. Otherwise the members would evict each other without end.
     pub(crate) fn learn_remote(
         &self,
         id: MemberId,

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::task::AbortHandle;
 
-/// The peer has not been checked yet, and no message has taken the slow way.
+/// The peer is new: no check has seen it, and no message has passed `send_otherwise`.
 const NEW: u8 = 0;
 const USED: u8 = 1;
 /// No message was sent since the last check.
@@ -31,7 +31,7 @@ pub(crate) struct Rest {
 
 /// Starts the tasks of a resting peer. It takes the lock of the tasks, so the caller must not hold that of the peers.
 ///
-/// That lock survives a panic. `Metrics` holds the peers, and stays unwind safe this way.
+/// `Metrics` holds the peers, and must stay unwind safe. `AssertUnwindSafe` is right because that lock ignores poisoning.
 pub(crate) struct Waker(pub(crate) AssertUnwindSafe<Box<Wake>>);
 
 type Wake = dyn Fn(&Arc<Peer>) + Send + Sync;
@@ -43,7 +43,7 @@ impl Peer {
 
     /// Records a message. Returns false if the peer rests.
     ///
-    /// Only the slow way of `send` calls this, under the lock of its route. So the usual message pays nothing.
+    /// Only `send_otherwise` calls this, under the lock of its route. So the fast path of `send` costs nothing more.
     pub(super) fn mark_used(&self) -> bool {
         self.rest.state.try_update(SeqCst, SeqCst, |it| (it != RESTING).then_some(USED)).is_ok()
     }

@@ -32,6 +32,8 @@ impl TransportConfig {
         )))
     }
 
+    /// Returns whether the client of `socket` has a certificate of the transport's CA.
+    ///
     /// The application may have made the handshake with another CA, such as that of its own clients.
     #[cfg_attr(
         not(feature = "tls-no-provider"),

@@ -31,7 +31,7 @@ pub(super) struct Request<R: Release> {
 }
 
 pub(super) enum Owner<R: Release> {
-    /// The number of a write in the line of this node, and its attempt.
+    /// A write of this node: its number, and the leader of its current attempt.
     Own(u64, Arc<Target<R>>),
     Remote(Remote),
 }
@@ -74,7 +74,7 @@ pub(super) async fn run<R: Release, T: Send + 'static>(
         // Only the leader gathers commands. A follower must refuse them at once, even if its disk hangs.
         let gathers = R::SYNCS_EACH_ENTRY && packing.is_some() && shared.leads();
         if gathers && !storing.is_empty() {
-            // A disk may hang for long, while callers come and go.
+            // While a disk hangs, callers give up. Drop their writes, so that the queue does not grow.
             if waiting.len() > count_max {
                 waiting.retain(|it| shared.is_wanted(&it.owner));
                 count_max = 2 * waiting.len();
@@ -90,7 +90,7 @@ pub(super) async fn run<R: Release, T: Send + 'static>(
             continue;
         }
         let (entries, mut owners) = shared.pack(packing, commands);
-        // If tokio made a batch yield, a later one could reach raft first.
+        // Do not let tokio's budget interrupt a batch. A later batch could then reach raft first.
         running.push(unconstrained(async move {
             let mut answer = |written| {
                 let Some(shared) = forwarder.upgrade() else { return };
@@ -182,7 +182,7 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
         else {
             return call.answer(answer);
         };
-        // The response may share its memory with the state machine. Its encoding does not, so only the response waits.
+        // Wait before encoding. The response may share memory with the state machine, but its encoding is a copy.
         let shared = self.clone();
         self.link.host.runtime.spawn(async move {
             call.decongested(length).await;

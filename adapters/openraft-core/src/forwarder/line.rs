@@ -1,7 +1,7 @@
 //! Keeps the writes of a node in their order, until each has reached a leader or has failed.
 //!
-//! While the line has a [`Target`], each new write goes there at once. A refusal or another leader ends that. New writes then wait,
-//! and the unsent ones come back. Once the others have had time to be refused too, [`run`] sends all of them again, in order.
+//! While the line has a [`Target`], each new write goes there at once. After a refusal or an election it has none. New writes then wait,
+//! and unsent writes are withdrawn. [`run`] waits briefly for refusals of the sent writes. It then sends all waiting writes in order.
 //! A leader that has refused a write first gets only the oldest one, because it may begin to take writes at any time.
 //!
 //! A write that a later one may have overtaken is not sent again. It fails, and its caller learns that it is in no log.
@@ -22,7 +22,8 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
-/// A write holds back later ones for twice the time of the last answer, within these limits. An old leader may never answer.
+/// How long later writes wait for the answer to a sent write: twice the last latency, within these limits.
+/// The wait has a limit because an old leader may never answer.
 const GRACE_MIN: Duration = Duration::from_millis(20);
 const GRACE_MAX: Duration = Duration::from_secs(1);
 
@@ -33,7 +34,7 @@ pub(super) struct Line<R: Release, T> {
     target: Option<Arc<Target<R>>>,
     /// The number of the last write that has ended, and may be in a log.
     taken: u64,
-    /// The last write whose caller has left while the intake may still be passing it to raft.
+    /// The number of the last cancelled write that the intake may still pass to raft.
     orphan: Option<u64>,
     /// How many writes wait for a target.
     waiting: usize,
@@ -152,7 +153,7 @@ impl<R: Release, T> Line<R, T> {
         let mut grace = (2 * self.latency).clamp(GRACE_MIN, GRACE_MAX);
         for write in self.writes.values() {
             if write.state.is_waiting() {
-                // This write fails unless the later ones are refused too. Their node has just answered, so it is worth waiting for.
+                // This write can be sent again only if the leader refuses the later writes too. The leader has just answered, so wait longer.
                 grace = GRACE_MAX;
             } else if write.state.is_under_way() {
                 due = due.max(write.attempt.as_ref().map(|it| it.1 + grace));
@@ -173,7 +174,9 @@ impl<R: Release, T> State<R, T> {
 }
 
 impl<R: Release, T: Send + 'static> Shared<R, T> {
-    /// Adds a write, and returns its number. If the copy comes back, the caller passes it to raft itself, which saves a wake-up.
+    /// Adds a write, and returns its number.
+    ///
+    /// If this also returns the command, the caller passes the command to raft itself. That saves a wake-up.
     pub(super) fn join(
         &self,
         command: Command<R::Command>,
@@ -366,12 +369,12 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
         self.reach(leader).map(|route| Some((route.host, route.inbox)))
     }
 
-    /// Takes back the unsent writes of a line without a target. Returns when the waiting ones may go, if there are any.
+    /// Withdraws the unsent writes if no leader takes them now. Returns the time at which to send the waiting writes, if any.
     fn gather(&self, leader: Option<&R::Id>, has_stopped: bool) -> Option<Instant> {
         let line = &mut *lock(&self.line);
         line.target.take_if(|target| Some(&target.leader) != leader);
         let unsent = line.target.is_none().then(|| line.numbers(State::is_under_way));
-        // The last one comes first, so that none leaves after an earlier one was withdrawn.
+        // Withdraw the newest write first. Otherwise it could be sent after an older write was withdrawn.
         for number in unsent.into_iter().flatten().rev() {
             if line.writes.get(&number).is_some_and(|it| self.withdraw(number, it, false)) {
                 line.set(number, State::Waiting);
@@ -383,14 +386,14 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
         leader.filter(|_| line.waiting > 0).map(|it| line.due(it).unwrap_or_else(Instant::now))
     }
 
-    /// Gives the line a target, and sends the waiting writes there.
+    /// Makes `leader` the target, and sends it the waiting writes.
     fn resume(&self, leader: R::Id) {
         let (line, now) = (&mut *lock(&self.line), Instant::now());
         if line.waiting == 0 || self.local.current_leader().as_ref() != Some(&leader) {
             return;
         }
         let sent = line.numbers(State::is_under_way).pop();
-        // The oldest write has had the time to be refused. Its commit or its response may take much longer.
+        // The leader would have refused the oldest write by now. Do not wait for its commit or response, which may take much longer.
         let is_taken = line.target.is_some() && sent.is_some();
         line.refusal.take_if(|it| is_taken || it.0 != leader);
         let pause = if line.refusal.is_some() { line.pause } else { Duration::ZERO };
@@ -428,7 +431,7 @@ fn overtaken<R: Release, T>(error: Option<Error>) -> Outcome<R, T> {
     Outcome::Failed(Error::local(ErrorKind::Unavailable, reason).followed_by(&cause))
 }
 
-/// Finds a target whenever the line has lost one. Ends when the forwarder is dropped.
+/// Finds the next leader for the waiting writes after each refusal or election. Ends when the forwarder is dropped.
 pub(super) async fn run<R: Release, T: Send + 'static>(
     shared: Weak<Shared<R, T>>,
     local: Arc<dyn Local<R, T>>,

@@ -214,7 +214,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
         let mut place = Place(shared, Some(number));
         let ended = async {
             if let Some(command) = alone {
-                // If tokio made this write yield, a later one could reach raft first.
+                // Do not let tokio's budget interrupt this write. A later write could then reach raft first.
                 let written = unconstrained(shared.local.write(command)).await;
                 shared.written(number, written);
             }

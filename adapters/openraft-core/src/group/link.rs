@@ -50,7 +50,7 @@ pub struct Link<R: Release> {
     pub(crate) replica: OnceLock<Replica<R>>,
     places: Places,
     pub(crate) recent: Mutex<Recent<R>>,
-    /// An entry that this node could not send, with the term in which it led and the time from which it is silent.
+    /// An entry that this leader could not send, with the leader's term and the time from which it sends nothing.
     unsendable: Mutex<Option<(Option<u64>, Instant, Unsendable)>>,
     pub(crate) is_served: AtomicBool,
     /// Whether the log keeps enough entries for a straggler.
@@ -159,7 +159,7 @@ impl<R: Release> Link<R> {
         })
     }
 
-    /// Shares the work for an append with the other followers.
+    /// Encodes an append once for all followers.
     fn encode_once(
         self: &Arc<Self>,
         message_type: MessageType,

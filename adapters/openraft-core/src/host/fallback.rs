@@ -90,7 +90,7 @@ impl MessageHandler<Message> for Fallback {
                     self.interrupt_appends(*peer);
                 }
             }
-            // Requests to a replica are sent in its inbox, which the router does not know.
+            // A request to a replica carries the id of that replica's inbox as its group. The router has no handler for that id.
             Event::Lost { peer, groups, .. } => {
                 let known = |inbox| self.groups.inboxes().get(inbox).copied();
                 let calls = |group| self.groups.all().get(&group).map(|it| it.calls.clone());

@@ -26,7 +26,7 @@ pub(super) const ELECTIONS: Margin = Margin::new(0.0, 1.0);
 /// Chance decides the fate of the writes that are under way when a fault begins.
 pub(super) const WRITES: Margin = Margin::new(0.0, 2.0);
 
-/// For what should not happen at all. One case in most runs is a finding.
+/// The margin for figures that should be 0. It is exceeded if most runs have one case.
 pub(super) const RARE: Margin = Margin::new(0.5, 0.0);
 
 /// A node gets a write only every 600 to 1000 ms, and openraft pauses for 500 ms after a failed call.

@@ -15,7 +15,7 @@ pub(super) fn draw(seed: u64) -> Scene {
         // On tonic, openraft gives an append 50 ms.
         scene.sync_ms = dice.pick(if scene.raft == Raft::RaftRs { &[10, 100] } else { &[2, 10] });
     }
-    // The faults have loads that fit their link. So a scene about clients replaces them.
+    // The loads of the drawn faults fit only the drawn link. So a scene about clients replaces those faults.
     if dice.one_in(4) {
         let is_fast = scene.slowest_link().bytes_per_second == Link::LAN.bytes_per_second;
         if is_fast && scene.old_nodes.is_empty() && dice.one_in(2) {
@@ -158,7 +158,7 @@ impl Dice {
         let large_count = if sizes[0] == sizes[1] { count } else { count / 2 };
         let sizes = sizes.map(|it| it.min(bytes_max / large_count as usize));
         let stall_ms = self.pick(&[0, 0, 300, 800, 1500]);
-        // Most bursts with a stall last as long as it does.
+        // In two of three bursts, the writes are spread over the time of the leader's stall.
         let spread_ms = stall_ms.max(100) / u64::from(count);
         let gap_ms = self.pick(&[0, spread_ms, spread_ms]);
         Event::Burst { at, count, sizes, gap_ms, stall_ms }

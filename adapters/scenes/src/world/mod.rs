@@ -30,7 +30,7 @@ const ROUND_CHECK_MS: u64 = 100;
 
 const WRITE_BYTES: usize = 100;
 
-/// This often the clients look at their results, and at what the nodes have applied.
+/// How often the clients check their results, and what the nodes have applied.
 const CLIENT_CHECK_MS: u64 = 20;
 
 /// A cluster that has not caught up after this time, and after several times its transfers, stays down.

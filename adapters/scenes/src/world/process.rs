@@ -54,7 +54,8 @@ impl Process {
         PLACE.set((now_ms, 0, 0));
     }
 
-    /// Tasks of the same millisecond run one after the other, as on a busy server. From outside, each would start in an idle runtime.
+    /// Tasks that start in the same millisecond run one after the other, as on a busy server.
+    /// A task that is spawned from outside would find an idle runtime each time.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.runtime.block_on(async { drop(tokio::spawn(task)) });
     }

@@ -129,7 +129,7 @@ pub(crate) struct Contact {
     last_urls: [Option<PeerUrl>; 2],
     /// Whether a stream from the peer has opened since the peer was last found silent.
     was_heard: bool,
-    /// Whether the peer has no room for this member, and neither has anything for the other.
+    /// Whether the peer has refused this member as unknown, and neither has had a message for the other since.
     is_unwanted: bool,
     /// How many requests without a stream the peer has sent.
     requests: u64,
@@ -317,7 +317,7 @@ impl Contact {
 
     /// Records that a peer with a dialect has refused a stream, because it does not know this member.
     ///
-    /// Such a peer has no room for more strangers. It makes room when a message comes, and dials when it has one itself. Both
+    /// Such a peer has reached its limit of unknown members. It admits this member after a message, or dials when it has one. Both
     /// are signs of life. So an idle member waits for one.
     pub(crate) fn turned_away(&mut self, now: Instant) {
         self.is_unwanted = self.silent_for(now) >= self.pauses.redial.wait_max;

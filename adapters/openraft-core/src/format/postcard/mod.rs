@@ -103,7 +103,8 @@ where
     write(&copy, out)?;
     let (is_stable, scratch_bytes) = (out[start..end] == out[end..], out.len() - end);
     out.truncate(end);
-    // The bytes prove nothing. The copy of a `HashMap` has others, and a skipped field may move a value without changing them.
+    // Compare the values, not their bytes. A decoded `HashMap` encodes to other bytes, and a skipped field can shift a value
+    // while the bytes stay the same.
     if !tagged::is_unchanged(value, &copy)?.unwrap_or(is_stable) {
         return Err(fault::<T>("it would arrive as another value"));
     }

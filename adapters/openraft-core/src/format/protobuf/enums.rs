@@ -17,7 +17,7 @@ use std::fmt::Debug;
 /// A thread forgets all types after it has learned this many fields and values. A recursive type has no end of them.
 const LEARNED_MAX: usize = 4096;
 
-/// Only an enum or an `int32` prints these 32 bits as this negative number.
+/// A probe value. Only an enum or an `int32` prints it as a negative number.
 const MARK: i32 = -1_234_567_891;
 
 /// A field is an enum if its default or one of these values has a name. In proto3, each enum has 0.
@@ -115,7 +115,7 @@ impl Walk {
                 continue;
             }
             if !self.has_name(path, &field.around, Some(value)) {
-                // A probe has no data, so its words are names.
+                // A probe contains no user data, so each word that it prints is a name of the program.
                 let mut words =
                     field.around.0.rsplit([' ', '{']).filter_map(|it| it.strip_suffix(':'));
                 let name = words.find(|it| is_name(it) && *it != "false");
@@ -133,7 +133,7 @@ impl Walk {
         self.learned += 1;
         let is_message = match path.0.1 {
             WireType::Varint => false,
-            // Zeros are a valid string or packed list, but no message.
+            // Zero bytes are a valid string or packed list, but an invalid message. That tells the kinds of field apart.
             WireType::LengthDelimited | WireType::StartGroup => {
                 self.probe(path, &[0; 8]).is_none() && self.probe(path, &[]).is_some()
             }

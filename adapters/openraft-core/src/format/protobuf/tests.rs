@@ -67,7 +67,7 @@ version!(without_zero: Get = 1, Scan = 3);
 
 /// Draws a message with one `new` value, if there is any. Also returns the name of its field.
 fn draw(random: &mut fastrand::Rng, depth: u8, new: Option<i32>) -> (new::Command, &'static str) {
-    // Bytes and strings look like a message with a new value.
+    // `data` and `text` contain an encoded unknown enum value. The format must not take them for nested messages.
     let mut it = new::Command {
         plain: random.i32(0..2),
         number: random.i32(..) >> random.u8(..32),

@@ -42,9 +42,9 @@ pub(super) fn is_same<T: Serialize>(one: &T, other: &T) -> Result<bool> {
     Ok(digest(one)? == digest(other)? || one.serialize(loose)? == other.serialize(loose)?)
 }
 
-/// Compares a value with its decoded copy, as strictly as the value equals itself. A nonce differs in each encoding.
+/// Compares a value with its decoded copy. Ignores the parts that differ in each encoding, such as a nonce.
 ///
-/// Returns `None` if no comparison is left.
+/// Returns `None` if no part can be compared.
 pub(in crate::format) fn is_unchanged<T: Serialize>(value: &T, copy: &T) -> Result<Option<bool>> {
     if digest(value)? == digest(copy)? {
         return Ok(Some(true));

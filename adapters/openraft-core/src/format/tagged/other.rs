@@ -42,7 +42,7 @@ pub(super) fn refuse_other<T: Serialize + DeserializeOwned>(
     let (mut probed, mut budget) = (HashSet::new(), probe_budget(bytes));
     for &Text { text, position, field, left } in &sent.texts {
         let name = field.and_then(|it| sent.fields.get(it)).map(|it| it.name);
-        // A field that the type reads and does not write loses its string, too.
+        // A string is also missing if the type reads its field but never writes it.
         if lost.get(text) <= Some(&0)
             || name.is_some_and(|it| lost.get(it) > Some(&0))
             || in_place.contains(&(position, text))

@@ -32,7 +32,7 @@ fn network(host: &Host, group: GroupId, _: Duration) -> Network<Types> {
     host.network_with(group, Serde)
 }
 
-/// Only 0.10 has slow readers.
+/// The scenes delay the reading of a snapshot only with 0.10.
 const fn link(client: Client, _: Duration) -> Client {
     client
 }
