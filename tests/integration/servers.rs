@@ -463,7 +463,8 @@ fn compare_over(tls: Option<&Tls>, release: &str) {
     config.http_handler = Some(Arc::new(Embedder(embedded.to_vec())));
     let driver = Driver::start().unwrap();
     let (transport, url) = start(config, Arc::new(|_, _: Message| {}), driver.handle());
-    let dead: PeerUrl = "http://127.0.0.1:1".parse().unwrap();
+    let scheme = if tls.is_some() { "https" } else { "http" };
+    let dead: PeerUrl = format!("{scheme}://127.0.0.1:1").parse().unwrap();
     transport.add_peer(learner, std::slice::from_ref(&dead)).unwrap();
     transport.remove_peer(removed);
     let ours = address_of(&url);
