@@ -68,7 +68,7 @@ impl<R: RaftCrate> Network<R> {
     /// Passes the messages for peers without raftwire to `send`. Call it before you add peers or clone the network.
     ///
     /// The choice follows each peer when it is upgraded or goes back. A peer that refuses a secret or a certificate
-    /// never counts as old. Until the first dial of a peer has ended, `send` gets its proposals, and up to 4 MiB of other messages wait.
+    /// never counts as old. Until a dial or a request has shown what a peer runs, `send` gets its proposals, and up to 4 MiB of other messages wait.
     /// `send` also gets the messages for hosts that the transport does not know, such as the old leader of a new node.
     ///
     /// `send` runs under a lock, so it may change the state that it owns. It must neither block nor send on this network.

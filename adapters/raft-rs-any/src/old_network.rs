@@ -52,8 +52,8 @@ impl<R: RaftCrate> OldNetwork<R> {
         self.depose_old_leader(R::head(&message), is_old == Some(true));
         let mut waiting = self.waiting();
         let has_task = waiting.contains_key(&host);
-        // A proposal must not wait, because its client may give up. If the first dial has not ended, this node has heard its
-        // leader on the old network.
+        // A proposal must not wait, because its client may give up. If nothing is known about the leader, this node has heard
+        // it on the old network.
         let head = R::head(&message);
         if (is_dialing || has_task) && head.message_type != MessageType::PROP {
             let fits = waiting.entry(host).or_default().push(R::to_wire(message));

@@ -430,6 +430,11 @@ impl Contact {
             return;
         }
         self.requests += 1;
+        // Only raftwire sends such a request. Without a verdict, the answers would take the old network during a slow
+        // lookup, and later messages would overtake them.
+        if self.is_old().is_none() {
+            self.judge(Finding::Raftwire, now);
+        }
         let is_other = process.zip(self.process()).is_some_and(|(one, other)| one != other);
         self.effects.has_changed |=
             is_other && self.count(Role::Dialed) > 0 && self.occupant.doubt();

@@ -121,6 +121,18 @@ fn a_silent_peer_counts_as_old_only_if_it_has_not_just_frozen() {
 }
 
 #[test]
+fn a_request_of_the_peer_ends_the_wait_for_the_first_dial() {
+    let (mut contact, now) = contact(&[1]);
+    contact.lookup_is_slow();
+    contact.asked(None, now);
+    assert_eq!(contact.is_presumed_old(), Some(false));
+    // A request may come from a process that has since gone back to the old network. So it changes no verdict.
+    contact.judge(Finding::Other, now);
+    contact.asked(None, now);
+    assert_eq!(contact.is_presumed_old(), Some(true));
+}
+
+#[test]
 fn a_slow_first_lookup_counts_as_the_old_network_until_its_dial_ends() {
     for (finding, is_old) in
         [(Finding::Raftwire, false), (Finding::Nothing, false), (Finding::Other, true)]
