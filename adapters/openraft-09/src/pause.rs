@@ -56,6 +56,7 @@ impl Pause {
 /// Sends heartbeats while `send` sends a snapshot, because openraft sends none. A failure returns after a pause.
 ///
 /// Returns the node's vote. A higher vote ends the transfer, because openraft does not cancel the transfers of a deposed leader.
+/// The first heartbeat leaves at once. A leader that has restarted may be deposed already, and begin with a snapshot.
 pub(crate) async fn with_heartbeats<C: RaftTypes>(
     target: &Target<Nine<C>>,
     vote: &Vote<C::NodeId>,
@@ -64,7 +65,6 @@ pub(crate) async fn with_heartbeats<C: RaftTypes>(
     let is_up = AtomicBool::new(false);
     let heartbeats = async {
         loop {
-            sleep(HEARTBEAT_INTERVAL).await;
             let append = Append { vote, prev: None, entries: &[], commit: None };
             let request = target.link.encode_append(MessageType::HEARTBEAT, append);
             let answer =
@@ -73,6 +73,7 @@ pub(crate) async fn with_heartbeats<C: RaftTypes>(
                 Ok((_, Outcome::HigherVote(other))) if other > *vote => return Ok(other),
                 answer => is_up.store(matches!(answer, Ok((_, Outcome::Accepted(_)))), Relaxed),
             }
+            sleep(HEARTBEAT_INTERVAL).await;
         }
     };
     let send = async {

@@ -6,7 +6,7 @@ use crate::shared::cluster::{MINUTE, WAIT, bind, host, settings, until};
 use crate::shared::simulated::MS;
 use openraft::error::{RPCError, RaftError, StreamingError};
 use openraft::network::{RPCOption, RaftNetwork};
-use openraft::raft::InstallSnapshotRequest;
+use openraft::raft::{InstallSnapshotRequest, VoteRequest};
 use openraft::{BasicNode, RaftNetworkFactory, Snapshot, SnapshotMeta, Vote};
 use raftwire_openraft_09::{GroupId, Host, Network, Serde, Snapshots, member_of};
 use raftwire_testkit::links::Links;
@@ -159,6 +159,25 @@ async fn send_mebibytes(host: &Host, address: String, count: u8) -> Result<(), S
     let (vote, option) = (Vote::new_committed(1, 0), RPCOption::new(MINUTE));
     let sent = client.full_snapshot(vote, snapshot, std::future::pending(), option).await;
     sent.map(drop).map_err(|error| error.to_string())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deposed_leader_ends_its_snapshot_at_once() {
+    let links = Links::new(20, MS);
+    let hosts = [1, 2].map(|id| crate::shared::snapshots::host(&links, id));
+    let [mut sender, receiver] =
+        hosts.each_ref().map(|host| host.network_with::<Types, _>(GroupId(0), Serde));
+    let (node, later) = (start(2, &receiver).await, Vote::new(2, 3));
+    node.raft.vote(VoteRequest::new(later, None)).await.unwrap();
+    node.raft.wait(WAIT).vote(later, "the vote").await.unwrap();
+    let mut client = sender.new_client(2, &BasicNode::new(Links::address(2))).await;
+    let data = Box::new(Cursor::new(vec![7; 16 << 20]));
+    let snapshot = Snapshot { meta: SnapshotMeta::default(), snapshot: data };
+    let (vote, option) = (Vote::new_committed(1, 1), RPCOption::new(MINUTE));
+    let began = tokio::time::Instant::now();
+    let sent = client.full_snapshot(vote, snapshot, std::future::pending(), option).await;
+    assert_eq!(sent.unwrap().vote, later);
+    assert!(began.elapsed() < 50 * MS, "{:?}", began.elapsed());
 }
 
 #[tokio::test]
