@@ -215,7 +215,10 @@ impl Peer {
             MessageClass::Proposal if payload_bytes(message) >= self.large_bytes => {
                 let sent = self.send_otherwise(message, class, sending);
                 // Make the next heartbeat check whether the proposal still fills the stream.
-                self.route(MessageClass::Heartbeat).is_changed.store(true, Ordering::Relaxed);
+                // Without the lock, a heartbeat that has not seen the proposal could clear the flag afterwards.
+                let route = self.route(MessageClass::Heartbeat);
+                let _last = route.last_way();
+                route.is_changed.store(true, Ordering::Relaxed);
                 return sent;
             }
             MessageClass::Other if !is_peer_message(message.head().message_type) => {
