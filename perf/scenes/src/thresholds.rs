@@ -31,7 +31,7 @@ const THRESHOLDS: &[(Quantity, u64)] = &[
     (Outage, 500),        // a read is repeated; the wait for a peer's health
     (Outage, 1000),       // the election timeout, also for renewals; a disk has stalled
     (Outage, 2000),       // a disk hangs; a peer is silent; the longest election timeout
-    (Outage, 3000),       // the wait for an absent member; the check of a proxy
+    (Outage, 3000),       // the wait for an absent member
     (Outage, 4000),       // a forwarded request ends; a pipeline's connection is too old
     (Outage, 5000),       // a stream times out; the mark of a stop is too old
     (Outage, 7000),       // a request times out

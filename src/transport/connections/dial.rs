@@ -8,7 +8,7 @@ use crate::transport::peer::contact::Finding;
 use crate::transport::protocol::identity::Process;
 use crate::transport::settings::cleartext::refusal;
 use crate::transport::{
-    BoxSocket, Cleartext, ConnectionError, Event, PeerUrl, Purpose, TransportError, Version,
+    BoxSocket, Cleartext, ConnectionError, Event, PeerUrl, Purpose, TransportError,
 };
 use std::io;
 use std::pin::pin;
@@ -25,7 +25,7 @@ impl HttpClient {
         peer: &Peer,
         url: &PeerUrl,
     ) -> Result<Self, ConnectionError> {
-        Self::dial_for(Purpose::Raft, context, peer, url).await
+        Self::dial_for(Purpose::Requests, context, peer, url).await
     }
 
     pub(crate) async fn dial_for<M: 'static>(
@@ -110,28 +110,16 @@ impl HttpClient {
         url: &PeerUrl,
     ) -> Result<Self, ConnectionError> {
         context.check_dial(peer.id, url)?;
-        let direct = async || {
+        let via = context.config.proxies.as_ref().and_then(|it| it.via(url, purpose));
+        let (socket, place) = if let Some(via) = &via {
+            (Box::pin(via.open(&context.dialer)).await.map_err(ConnectionError::Dial)?, None)
+        } else {
             let located = context.dialer.locate(url).await;
             let addresses = context.dialer.names.addresses(url);
             peer.contact().resolved(url, &addresses, None);
             // The error of a late dial contains `DialTimeout`.
-            let failed = |it: io::Error| it.downcast().unwrap_or_else(ConnectionError::Dial);
-            located.map(|(socket, place)| (socket, None, place)).map_err(failed)
+            located.map_err(|it| it.downcast().unwrap_or_else(ConnectionError::Dial))?
         };
-        // Neither a node on an old network nor etcd before 2.2 answers probes.
-        let may_ignore_probes = context.peers.detection.is_on()
-            || !context.identity.version_min.is_at_least(&Version::new(2, 2, 0));
-        let (socket, way, place) = match context.config.proxies.as_ref().filter(|it| it.cover(url))
-        {
-            Some(proxies) => match Box::pin(proxies.open(&context.dialer, url, purpose)).await {
-                Err(_) if may_ignore_probes => direct().await?,
-                opened => opened
-                    .map(|(socket, way)| (socket, way, None))
-                    .map_err(ConnectionError::Dial)?,
-            },
-            None => direct().await?,
-        };
-        let via = way.as_ref().and_then(|way| way.via(purpose));
         context.check_dialed(peer.id, url, &socket)?;
         // Anyone may use the proxy, so its address must not count as that of the peer.
         if via.is_none() {
@@ -139,7 +127,7 @@ impl HttpClient {
             let address = named.or_else(|| (*socket).carrier()?.peer_addr().ok());
             peer.contact().resolved(url, &[], address.map(|it| it.ip()));
         }
-        Ok(Self { via, way, place, signature: Some(peer.signature.clone()), ..Self::new(socket) })
+        Ok(Self { via, place, signature: Some(peer.signature.clone()), ..Self::new(socket) })
     }
 }
 

@@ -305,7 +305,7 @@ impl<M: TransportMessage> Attached<M> {
             return Ok(None);
         };
         let mut client = match self.client.take() {
-            Some((client, used)) if used.elapsed() < REUSE_MAX && !client.is_outdated() => client,
+            Some((client, used)) if used.elapsed() < REUSE_MAX => client,
             _ => HttpClient::dial(&self.context, &self.peer, &self.url).await?,
         };
         let config = &self.context.config;

@@ -127,7 +127,6 @@ impl<M: TransportMessage> Prober<M> {
             && to == *url
             // Only a new connection shows that dials work again.
             && !self.peer.contact().cannot_dial()
-            && !client.is_outdated()
             && let Ok(measurement) = self.request(url, client).await
         {
             return Ok(measurement);

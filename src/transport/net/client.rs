@@ -2,9 +2,7 @@
 //!
 //! `protocol/request.rs` builds the requests and interprets the responses. `proxy` chooses the way to the peer.
 
-use super::first::{First, first};
 use super::names::Name;
-use super::proxy::Way;
 use super::socket::write_all;
 use crate::http::{Body, HeadLimits, ResponseHead, Step};
 use crate::transport::protocol::identity::{CLUSTER_ID, GREETING};
@@ -36,8 +34,6 @@ pub(crate) struct HttpClient {
     pub(crate) received: BytesMut,
     /// The proxy, if the connection has one.
     pub(crate) via: Option<Via>,
-    /// The way of the connection, if its address has a proxy.
-    pub(crate) way: Option<Way>,
     /// The host name, and the address of it that was dialed.
     pub(crate) place: Option<(Name, SocketAddr)>,
     /// The header line that each request needs after the proof of a secret.
@@ -52,7 +48,6 @@ impl HttpClient {
             socket,
             received: BytesMut::with_capacity(1 << 10),
             via: None,
-            way: None,
             place: None,
             session: None,
             signature: None,
@@ -64,14 +59,8 @@ impl HttpClient {
         self.via.as_ref().filter(|via| via.forwards())
     }
 
-    /// Whether the connection takes a way that was given up.
-    pub(crate) fn is_outdated(&self) -> bool {
-        self.way.as_ref().is_some_and(Way::is_outdated)
-    }
-
-    /// Reports that the peer has not answered on this connection. See [`Way::failed`].
+    /// Reports that the peer has not answered on this connection.
     pub(crate) fn failed(&self) {
-        self.way.iter().for_each(Way::failed);
         self.shun_address(false);
     }
 
@@ -96,22 +85,13 @@ impl HttpClient {
         limits: &HeadLimits,
         within: Duration,
     ) -> Result<ResponseHead, ConnectionError> {
-        let (request, way) = (self.addressed(request), self.way.clone());
+        let request = self.addressed(request);
         let exchange = async {
             write_all(&mut self.socket, &request).await.map_err(ConnectionError::Io)?;
             self.response(limits).await
         };
-        let outdated = async {
-            match way {
-                Some(way) => way.outdated_and_silent(|| 0).await,
-                None => std::future::pending().await,
-            }
-        };
-        let response = match timeout(within, first(exchange, outdated)).await {
-            Ok(First::Left(response)) => response,
-            Ok(First::Right(())) => Err(ConnectionError::Replaced),
-            Err(_) => Err(ConnectionError::DialTimeout(within)),
-        };
+        let response =
+            timeout(within, exchange).await.unwrap_or(Err(ConnectionError::DialTimeout(within)));
         response.inspect_err(|_| self.failed())
     }
 

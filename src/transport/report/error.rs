@@ -72,8 +72,6 @@ pub enum ConnectionError {
     /// The peer sent bytes where the protocol allows none.
     UnexpectedBytes,
     /// The peer opened a new connection for the stream, so the old one was closed.
-    ///
-    /// A stream through a [proxy](crate::transport::Proxies) also ends so, once direct dials work.
     Replaced,
     /// This member has ended the stream, because it has had no message for the peer. The next message opens a new one.
     Idle,

@@ -89,10 +89,6 @@ impl StreamCounters {
         self.read_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    pub(crate) fn read_bytes(&self) -> u64 {
-        self.read_bytes.load(Ordering::Relaxed)
-    }
-
     pub(crate) fn received_messages(&self, messages: u32) {
         self.received_messages.fetch_add(u64::from(messages), Ordering::Relaxed);
     }

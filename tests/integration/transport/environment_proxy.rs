@@ -1,4 +1,4 @@
-//! Members with `HTTP_PROXY`, which they need or do not need.
+//! Members with `HTTP_PROXY`.
 
 use super::calls::{body, call, echo};
 use super::support::http_proxy::{HttpProxy, LOGIN, Mode};
@@ -44,12 +44,6 @@ impl Site {
         assert_open(&members[0], &members[1]);
         members
     }
-
-    #[track_caller]
-    fn assert_only_probes(&self) {
-        let requests = self.proxy.requests();
-        assert!(requests.iter().all(|it| it.ends_with("/raft/probing")), "{requests:?}");
-    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -81,7 +75,6 @@ async fn everything_arrives_through_the_proxy() {
             let [one, two] = site.pair(Some(direct)).await;
             for sent in [append(1, &[100_000]), proposal(3 << 20), proposal(100_000)] {
                 one.send_all(std::slice::from_ref(&sent));
-                // No dial waits for the direct way again.
                 settle().await;
                 assert!(two.recorder.messages() == [sent], "{:?}", one.recorder.events(""));
             }
@@ -101,39 +94,36 @@ async fn everything_arrives_through_the_proxy() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_useless_proxy_changes_nothing_for_a_peer_that_restarts() {
-    let answers = [200, 403, 407, 410, 502, 503].map(Mode::Answers);
-    for mode in answers.into_iter().chain([Mode::Hangs]).map(Some).chain([None]) {
+async fn a_peer_that_has_a_proxy_is_never_dialed_directly() {
+    for mode in [Some(Mode::Answers(403)), Some(Mode::Answers(407)), Some(Mode::Hangs), None] {
         let site = Site::new(mode.unwrap_or(Mode::Hangs));
         if mode.is_none() {
             site.direct.set(&url("proxy"), Endpoint::Refuses);
         }
+        site.direct.set(&url("m2"), responds(response("200 OK", "", "")));
         let one = site.start(1, None);
-        for down_ms in [30, 150, 700, 9000] {
-            for _ in 0..down_ms / 10 {
-                one.send_errors(&[heartbeat(1)]);
-                sleep(ms(10)).await;
-            }
-            let two = site.start(2, None);
-            sleep(ms(1001)).await;
-            assert_open(&one, &two);
-            sleep(ms(1000)).await;
-            let gone = one.recorder.events("gone").len();
-            two.transport.stop().await;
-            settle().await;
-            assert_eq!(one.recorder.events("gone").len(), gone + 2, "{mode:?}");
-        }
-        assert_eq!(one.recorder.events("Removed"), [""; 0]);
-        site.assert_only_probes();
+        one.send_errors(&[proposal(10)]);
+        sleep(ms(20_000)).await;
+        assert!(site.direct.requests().is_empty(), "{mode:?}");
+        let is_named = !one.recorder.events("add its host to NO_PROXY").is_empty();
+        assert!(is_named || mode == Some(Mode::Hangs), "{:#?}", one.recorder.events(""));
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refused_login_is_seldom_repeated() {
-    let site = Site::new(Mode::Answers(407));
-    let _one = site.start(1, None);
-    sleep(ms(50_000)).await;
-    assert_eq!(site.proxy.requests().len(), 2);
+async fn each_stream_opens_once_after_an_outage_of_the_proxy() {
+    let site = Site::new(Mode::Forwards);
+    let [one, two] = site.pair(None).await;
+    site.proxy.set(Mode::Hangs);
+    site.behind.cut();
+    sleep(ms(7000)).await;
+    site.proxy.set(Mode::Forwards);
+    sleep(ms(20_000)).await;
+    assert_open(&one, &two);
+    // The only streams that have ended are the four of each member that the cut has broken.
+    for member in [one, two] {
+        assert_eq!(member.recorder.events("ended").len(), 4, "{:#?}", member.recorder.events(""));
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -147,9 +137,8 @@ async fn only_the_peer_can_say_that_a_member_was_removed() {
         one.send_all(&[proposal(10)]);
         one.transport.send_snapshot(&snapshot(9, 10), SnapshotBody::new(&b"a"[..], 1)).unwrap();
         settle().await;
-        let text = format!(
-            "directly: connection refused; through the proxy http://proxy:2380: the proxy answered with status {status}"
-        );
+        let text =
+            format!("through the proxy http://proxy:2380: the proxy answered with status {status}");
         assert!(!one.recorder.events(&text).is_empty(), "{:#?}", one.recorder.events(""));
         site.proxy.set(Mode::Closes);
         sleep(ms(3000)).await;
@@ -204,11 +193,7 @@ async fn a_firewall_neither_delays_a_member_nor_gets_its_data() {
             assert_open(&one, &two);
             two.transport.stop().await;
         }
-        let requests = site.direct.requests();
-        assert!(
-            requests.iter().all(|it| format!("{it:?}").contains("/raft/probing")),
-            "{requests:?}"
-        );
+        assert!(site.direct.requests().is_empty());
     }
 }
 
@@ -223,68 +208,6 @@ async fn no_answer_of_a_stranger_removes_a_member() {
         let seen =
             format!("{called:?} {:?} {:?}", one.recorder.events(""), one.recorder.snapshots());
         assert!(!seen.contains("Removed"), "{seen}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn takes_the_proxy_first_and_then_the_way_that_works() {
-    let faults = [Mode::Answers(200), Mode::Answers(403), Mode::Hangs, Mode::PassesNoStreams];
-    for (firewall, fault) in firewalls().into_iter().zip(faults.into_iter().cycle()) {
-        let site = Site::new(Mode::Forwards);
-        let [one, two] = site.pair(None).await;
-        assert_eq!(site.proxy.requests().iter().filter(|it| it.contains("/stream/")).count(), 4);
-        site.proxy.set(fault);
-        site.behind.cut();
-        sleep(ms(7000)).await;
-        assert_open(&one, &two);
-        site.proxy.set(Mode::Forwards);
-        ["m1", "m2"].iter().for_each(|host| site.direct.set(&url(host), firewall.clone()));
-        site.direct.cut();
-        sleep(ms(7000)).await;
-        assert_open(&one, &two);
-        one.send_and_settle(&[proposal(100_000)]).await;
-        assert_eq!(two.recorder.messages().len(), 1);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_call_goes_directly_if_the_proxy_refuses_tunnels() {
-    let site = Site::new(Mode::Forwards);
-    let [one, two] = site.pair(None).await;
-    site.proxy.set(Mode::PassesNoStreams);
-    echo(&two);
-    assert_eq!(call(&one, "echo", body(9)).await.unwrap().unwrap(), body(9));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_stream_through_the_proxy_is_replaced_only_once_it_is_silent() {
-    let site = Site::new(Mode::Forwards);
-    let [one, two] = site.pair(None).await;
-    // The proxy keeps forwarding the open streams, but refuses the connection for the call.
-    // So member 1 switches to direct connections.
-    site.proxy.set(Mode::PassesNoStreams);
-    echo(&two);
-    call(&one, "echo", body(9)).await.unwrap().unwrap();
-    for index in 0..20 {
-        two.send_and_settle(&[control(MessageType::HEARTBEAT, 2, 1, index)]).await;
-        sleep(ms(100)).await;
-    }
-    assert_eq!(one.recorder.events("from 2 ended"), ["msgapp from 2 ended: Replaced"]);
-    sleep(ms(2000)).await;
-    assert_eq!(one.recorder.events("message from 2 ended"), ["message from 2 ended: Replaced"]);
-    assert_open(&one, &two);
-}
-
-#[tokio::test(start_paused = true)]
-async fn goes_directly_if_the_proxy_leads_to_another_cluster_or_closes_streams() {
-    let headers = |cluster| format!("X-Etcd-Cluster-ID: {cluster}\r\nX-Server-Version: 3.6.0\r\n");
-    let other = responds(response("412 Precondition Failed", &headers(8), "cluster ID mismatch\n"));
-    for behind in [other, responds(response("200 OK", &headers(7), ""))] {
-        let site = Site::new(Mode::Forwards);
-        let [one, two] = [1, 2].map(|id| site.start(id, None));
-        ["m1", "m2"].iter().for_each(|host| site.behind.set(&url(host), behind.clone()));
-        sleep(ms(1000)).await;
-        assert_open(&one, &two);
     }
 }
 

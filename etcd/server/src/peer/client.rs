@@ -125,19 +125,21 @@ impl PeerClient {
 
     fn take_idle(&self, urls: &[PeerUrl]) -> Option<(PeerUrl, Connection)> {
         let mut idle = self.idle();
-        idle.retain(|(_, it)| {
-            !it.sender.is_closed() && !it.via.as_ref().is_some_and(Via::is_outdated)
-        });
+        idle.retain(|(_, it)| !it.sender.is_closed());
         let position = idle.iter().rposition(|(url, _)| urls.contains(url))?;
         Some(idle.remove(position))
     }
 
     async fn open_socket(&self, url: &PeerUrl) -> io::Result<(BoxSocket, Option<Via>)> {
-        let dialed = match &self.proxies {
-            Some(proxies) => proxies.dial(&self.dialer, url, &[], Purpose::Question).await,
-            None => self.dialer.direct(url).await.map(|socket| (socket, None)),
+        let via = self.proxies.as_ref().and_then(|it| it.via(url, Purpose::Requests));
+        let dialed = match &via {
+            Some(via) => via.open(&self.dialer).await,
+            None => self.dialer.direct(url).await,
         };
-        let Err(error) = dialed else { return dialed };
+        let error = match dialed {
+            Ok(socket) => return Ok((socket, via)),
+            Err(error) => error,
+        };
         // A member may be down. But a fault of TLS does not go away by itself.
         let is_tls =
             matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::Unsupported);
@@ -189,9 +191,7 @@ impl PeerClient {
             address_to_proxy(&mut request, url, via)?;
         }
         sender.ready().await.map_err(with_cause)?;
-        let sent =
-            sender.send_request(request).await.inspect_err(|_| via.iter().for_each(Via::failed));
-        let (head, body) = sent.map_err(with_cause)?.into_parts();
+        let (head, body) = sender.send_request(request).await.map_err(with_cause)?.into_parts();
         let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
         let response = Response::from_parts(head, body.map_err(io::Error::other)?.to_bytes());
         // For other paths, a balancer's 404 must reach the caller. The caller then uses a path that etcd has too.
@@ -206,8 +206,6 @@ impl PeerClient {
         }
         if !may_be_from_stranger(&response) {
             self.idle().push((url.clone(), connection));
-        } else if let Some(via) = forwarder {
-            via.failed();
         }
         Ok(response)
     }

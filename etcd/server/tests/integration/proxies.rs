@@ -5,7 +5,7 @@
 #[path = "../../../../tests/integration/transport/support/http_proxy.rs"]
 mod http_proxy;
 
-use crate::support::{Program, Site, lead, learner_request, tls_flags, until, wait};
+use crate::support::{Program, Site, lead, learner_request, tls_flags, wait};
 use http_proxy::{HttpProxy, LOGIN, Mode};
 use raftwire::transport::{BoxSocket, Dial, DialFuture, PeerUrl};
 use raftwire_etcd::messages::*;
@@ -127,7 +127,6 @@ fn members_that_only_a_proxy_reaches_work_fully() {
         assert!(requests.iter().any(|it| it.ends_with(path)), "{path}");
     }
     let log = sites[1].log();
-    assert_eq!(log.matches("reaching a peer through a proxy").count(), 2);
     assert!(!log.contains("ann:") && !log.contains("YW5u"));
 }
 
@@ -155,18 +154,17 @@ fn members_of_etcd_work_with_ours_through_a_proxy() {
 }
 
 #[test]
-fn a_useless_proxy_stops_no_cluster() {
+fn members_in_no_proxy_do_not_use_the_proxy() {
     let (proxy, address) = start_proxy(Mode::Hangs);
-    let variables = [format!("HTTP_PROXY={address}"), format!("HTTPS_PROXY=ftp://{LOGIN}@a")];
+    let variables = [
+        format!("HTTP_PROXY={address}"),
+        format!("HTTPS_PROXY=ftp://{LOGIN}@a"),
+        "NO_PROXY=0.0.0.0".into(),
+    ];
     let (sites, _) = sites("http", "127.0.0.1", &variables, &[]);
-    sites[0].start(Program::Raftwire);
-    for mode in [Mode::Hangs, Mode::Answers(403), Mode::Answers(410)] {
-        proxy.set(mode);
-        until("the first member tries the proxy", || proxy.requests().pop());
-        sites[1].start(Program::Raftwire);
-        sites[1].put("key", vec![7; 10]);
-        sites[1].end(Signal::KILL);
-    }
+    sites[..2].iter().for_each(|site| site.start(Program::Raftwire));
+    sites[1].put("key", vec![7; 10]);
     sites[0].end(Signal::KILL);
+    assert_eq!(proxy.requests(), [""; 0]);
     assert!(sites[0].log().contains("ignored HTTPS_PROXY: a proxy with ftp:// is not supported"));
 }

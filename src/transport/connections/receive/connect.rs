@@ -7,7 +7,6 @@ use crate::http::{Body, ResponseHead};
 use crate::transport::connections::context::TaskContext;
 use crate::transport::connections::remotes::announced_urls;
 use crate::transport::net::client::HttpClient;
-use crate::transport::net::proxy::Way;
 use crate::transport::peer::Peer;
 use crate::transport::protocol::identity::{DUPLEX, Process, names_duplex};
 use crate::transport::protocol::request::{
@@ -35,8 +34,6 @@ pub(super) struct Connected {
     pub(super) may_upgrade: bool,
     /// Whether the connection has no proxy.
     pub(super) is_direct: bool,
-    /// The way of the connection, if its address has a proxy.
-    pub(super) way: Option<Way>,
 }
 
 /// Opens a stream from `peer` at `url`.
@@ -200,7 +197,7 @@ impl<'a, M: 'static> Opener<'a, M> {
         contact.announced(announced_urls(&head.headers).unwrap_or_default());
         contact.found(self.url, process);
         drop(contact);
-        let HttpClient { socket, received, via, way, .. } = client;
+        let HttpClient { socket, received, via, .. } = client;
         let body = if is_duplex { Body::chunked() } else { head.body("GET")? };
         let received = received.freeze();
         Ok(Connected {
@@ -214,7 +211,6 @@ impl<'a, M: 'static> Opener<'a, M> {
             is_packed: context.identity.compresses_with(&head.headers),
             may_upgrade: false,
             is_direct: via.is_none(),
-            way,
         })
     }
 }

@@ -14,15 +14,12 @@ use super::etcd_2::{self, connect};
 use super::unpacking::Unpacking;
 use super::upgrade::Upgrade;
 use crate::transport::connections::context::{OpenStream, TaskContext};
-use crate::transport::net::first::{First, first};
-use crate::transport::net::proxy::Way;
 use crate::transport::net::socket::grow_receive_buffer;
 use crate::transport::peer::Peer;
 use crate::transport::peer::contact::{Reporter, Role};
 use crate::transport::send::{Carriage, Encoder, StreamWriter};
 use crate::transport::{ConnectionError, Event, PeerUrl, StreamKind, TransportMessage};
 use std::future::poll_fn;
-use std::pin::pin;
 use std::sync::Arc;
 use tokio::time::{Instant, timeout};
 
@@ -155,17 +152,7 @@ impl<M: TransportMessage> StreamReader<M> {
         #[cfg(feature = "etcd-2")]
         let codec = stream.codec;
         let process = stream.process;
-        let (way, received) = (stream.way.clone(), peer.counters(*kind).received_count());
-        let proxy = way.as_ref().filter(|_| !stream.is_direct);
-        let delivery = async {
-            let reading = pin!(self.read(stream));
-            let Some(proxy) = proxy else { return reading.await };
-            let read_bytes = || peer.counters(*kind).read_bytes();
-            match first(reading, proxy.outdated_and_silent(read_bytes)).await {
-                First::Left(error) => error,
-                First::Right(()) => ConnectionError::Replaced,
-            }
-        };
+        let delivery = self.read(stream);
         #[cfg(feature = "etcd-2")]
         let delivery = etcd_2::deliver(peer, codec, delivery);
         let moved = |peer: &Peer| {
@@ -174,11 +161,6 @@ impl<M: TransportMessage> StreamReader<M> {
                 .then_some(ConnectionError::Moved)
         };
         let (Ok(error) | Err(error)) = peer.unless(moved, delivery).await;
-        // A proxy may pass the head of a stream on, and then hold its body back or close it.
-        let was_useless = proxy.is_some() && peer.counters(*kind).received_count() == received;
-        if was_useless || matches!(error, ConnectionError::ReadTimeout(_)) {
-            way.iter().for_each(Way::failed);
-        }
         open.error = error;
         if let ConnectionError::Decode(_) | ConnectionError::InvalidCompression(_) = open.error {
             peer.counters(*kind).rejected();

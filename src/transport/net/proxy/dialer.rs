@@ -1,6 +1,6 @@
 //! Makes single connections, each within a time limit.
 //!
-//! `route.rs` decides whether a connection goes to a peer or to its proxy.
+//! `mod.rs` decides whether a connection goes to a peer or to its proxy.
 
 use crate::transport::net::names::{Name, Names};
 use crate::transport::net::socket::late;

@@ -1,6 +1,6 @@
 //! The addresses that never get a proxy: those of this host, and those in `NO_PROXY`.
 //!
-//! `mod.rs` reads the environment, and `route.rs` chooses the way to all other addresses.
+//! `mod.rs` reads the environment.
 
 use crate::transport::PeerUrl;
 use std::net::{IpAddr, Ipv6Addr};

@@ -1,42 +1,34 @@
-//! Reaches peers through the proxy of the environment, or directly if the proxy does not work.
+//! Reaches peers through the proxy of the environment.
 //!
 //! | file | job |
 //! |---|---|
 //! | `server.rs` | reads the URL of a proxy |
 //! | `exceptions.rs` | reads `NO_PROXY` |
 //! | `dialer.rs` | makes a connection within a time limit |
-//! | `route.rs` | chooses between the direct way and the proxy |
+//! | `via.rs` | describes the proxy of one connection |
 //! | `tunnel.rs` | opens a connection through a proxy |
 //!
 //! Source of the rules: Go 1.26, `golang.org/x/net/http/httpproxy`, which etcd uses for its peers.
 
 mod dialer;
 mod exceptions;
-mod route;
 mod server;
 mod tunnel;
+mod via;
 
 pub use dialer::Dialer;
-pub use route::{Purpose, Via};
-pub(crate) use route::{Unreached, Way};
+pub use via::{Purpose, Via};
 
-use crate::transport::{BoxSocket, PeerUrl};
+use crate::transport::PeerUrl;
 use exceptions::Exceptions;
-use route::Route;
 use server::Server;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::{fmt, io};
-
-/// For how many addresses the route is remembered. Strangers can announce any number of addresses.
-const ROUTES_MAX: usize = 256;
+use std::fmt;
+use std::sync::Arc;
 
 /// The proxies in `HTTP_PROXY` and `HTTPS_PROXY`, with the exceptions in `NO_PROXY`.
 ///
-/// The transport tries the proxy first, as etcd does. If the peer does not answer there, it tries a direct connection.
-/// It uses a way only after a member has answered a probe on it, and keeps that way until it fails.
-/// If it [looks for old peers](crate::transport::Transport::detect_old_peers) or accepts etcd before 2.2, its last resort is a direct dial.
-///
-/// The variables mean what they mean to Go and etcd. `localhost`, loopback addresses and Unix sockets never get a proxy.
+/// The variables mean what they mean to Go and etcd: a peer that has a proxy is never dialed directly.
+/// `localhost`, loopback addresses and Unix sockets never get a proxy.
 /// The URL of a proxy begins with `http`, `socks5` or `socks5h`, and may have a user and a password.
 ///
 /// An HTTP proxy reads the requests to a peer with `http`. Then there is no [duplex](crate::transport::TransportConfig::is_duplex), and
@@ -59,8 +51,6 @@ struct Shared {
     https: Option<Arc<Server>>,
     exceptions: Exceptions,
     warnings: Vec<String>,
-    /// The route that was used last is at the end.
-    routes: Mutex<Vec<Arc<Route>>>,
 }
 
 impl Proxies {
@@ -93,7 +83,7 @@ impl Proxies {
                     .map(Arc::new)
             });
         let exceptions = Exceptions::parse(&read("NO_PROXY").unwrap_or_default().0);
-        Self(Arc::new(Shared { http, https, exceptions, warnings, routes: Mutex::default() }))
+        Self(Arc::new(Shared { http, https, exceptions, warnings }))
     }
 
     /// Returns a line for each variable that is ignored, with the reason. No line has a password.
@@ -101,58 +91,16 @@ impl Proxies {
         self.0.warnings.iter().map(String::as_str)
     }
 
-    /// Whether a proxy may be used for `url`.
+    /// Returns the proxy for a connection to `url`, if it has one.
     #[doc(hidden)]
     #[must_use]
-    pub fn cover(&self, url: &PeerUrl) -> bool {
-        self.server_for(url).is_some()
-    }
-
-    /// Connects to `url`. Returns the proxy too, if one is used. The other addresses of the peer are ignored.
-    #[doc(hidden)]
-    pub async fn dial(
-        &self,
-        dialer: &Dialer,
-        url: &PeerUrl,
-        _urls: &[PeerUrl],
-        purpose: Purpose,
-    ) -> io::Result<(BoxSocket, Option<Via>)> {
-        let (socket, way) = self.open(dialer, url, purpose).await?;
-        Ok((socket, way.and_then(|way| way.via(purpose))))
-    }
-
-    /// Connects to `url`. Returns the way too, if the address has a proxy.
-    pub(crate) async fn open(
-        &self,
-        dialer: &Dialer,
-        url: &PeerUrl,
-        purpose: Purpose,
-    ) -> io::Result<(BoxSocket, Option<Way>)> {
-        let Some(server) = self.server_for(url) else {
-            return Ok((dialer.direct(url).await?, None));
-        };
-        let (socket, way) = self.route(url, server).dial(dialer, purpose).await?;
-        Ok((socket, Some(way)))
+    pub fn via(&self, url: &PeerUrl, purpose: Purpose) -> Option<Via> {
+        self.server_for(url).map(|server| Via::new(server, url, purpose))
     }
 
     fn server_for(&self, url: &PeerUrl) -> Option<&Arc<Server>> {
         let server = if url.is_tls() { &self.0.https } else { &self.0.http };
         server.as_ref().filter(|_| !url.is_unix() && !self.0.exceptions.contain(url))
-    }
-
-    fn route(&self, url: &PeerUrl, server: &Arc<Server>) -> Arc<Route> {
-        let mut routes = self.0.routes.lock().unwrap_or_else(PoisonError::into_inner);
-        let route = match routes.iter().position(|route| route.url == *url) {
-            Some(at) => routes.remove(at),
-            None => Arc::new(Route::new(url.clone(), server.clone())),
-        };
-        // A route that a connection holds is in use, however old it is.
-        if routes.len() >= ROUTES_MAX {
-            let unused = routes.iter().position(|route| Arc::strong_count(route) == 1);
-            routes.remove(unused.unwrap_or(0));
-        }
-        routes.push(route.clone());
-        route
     }
 }
 
@@ -202,22 +150,12 @@ mod tests {
             let proxies = Proxies::from_variables(|it| (it == "http_proxy").then(|| value.into()));
             let warnings: String = proxies.warnings().collect();
             assert!(warnings.starts_with(&format!("ignored http_proxy: {why}")), "{warnings}");
-            assert!(!warnings.contains("secret") && !proxies.cover(&"http://b:1".parse().unwrap()));
+            assert!(!warnings.contains("secret"));
+            assert!(proxies.server_for(&"http://b:1".parse().unwrap()).is_none());
         }
         let proxies =
             Proxies::from_variables(|it| (it == "HTTP_PROXY").then(|| "a:secret@b".into()));
         assert_eq!(format!("{proxies:?}"), "Proxies { http: Some(http://b:80), https: None, .. }");
-        assert!(!proxies.cover(&PeerUrl::verbatim("unix://a:1")));
-    }
-
-    #[test]
-    fn forgets_the_routes_that_are_not_used() {
-        let proxies = Proxies::from_variables(|it| (it == "HTTP_PROXY").then(|| "a".into()));
-        let server = proxies.0.http.as_ref().unwrap();
-        let route = |port| proxies.route(&format!("http://b:{port}").parse().unwrap(), server);
-        let held = route(1);
-        (2..1000).for_each(|port| drop(route(port)));
-        assert!(Arc::ptr_eq(&held, &route(1)));
-        assert_eq!(proxies.0.routes.lock().unwrap().len(), ROUTES_MAX);
+        assert!(proxies.server_for(&PeerUrl::verbatim("unix://a:1")).is_none());
     }
 }

@@ -1,6 +1,6 @@
 //! Opens a connection to a peer through a proxy.
 //!
-//! `route.rs` decides whether the proxy is used.
+//! `mod.rs` decides whether the proxy is used.
 //!
 //! Sources: RFC 9110 (`CONNECT`), RFC 9112 (targets in absolute form), RFC 1928 and RFC 1929 (SOCKS).
 
@@ -99,8 +99,7 @@ impl Server {
             ([5, 2], Some([user, password])) => {
                 let login = [vec![1], counted(user)?, counted(password)?].concat();
                 let [_, 0] = exchange(socket, &login).await? else {
-                    let text = "the proxy refused the user or the password";
-                    return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
+                    return Err(io::Error::other("the proxy refused the user or the password"));
                 };
             }
             _ => {
@@ -126,11 +125,8 @@ impl Server {
 
 /// The error for a response that the proxy has made itself. Its text is left out, because it may repeat the password.
 pub(super) fn refusal(status: u16) -> io::Error {
-    let (kind, advice) = match status {
-        407 => (io::ErrorKind::PermissionDenied, ". Check the user and the password in its URL"),
-        _ => (io::ErrorKind::Other, ""),
-    };
-    io::Error::new(kind, format!("the proxy answered with status {status}{advice}"))
+    let advice = if status == 407 { ". Check the user and the password in its URL" } else { "" };
+    io::Error::other(format!("the proxy answered with status {status}{advice}"))
 }
 
 async fn exchange<const N: usize>(socket: &mut BoxSocket, request: &[u8]) -> io::Result<[u8; N]> {

@@ -49,7 +49,6 @@ pub(crate) use verdict::Finding;
 
 use crate::MemberId;
 use crate::error::Fault;
-use crate::transport::net::proxy::Unreached;
 use crate::transport::protocol::identity::Process;
 use crate::transport::{ConnectionError, Direction, PeerUrl, Redial, StreamKind};
 use addresses::Addresses;
@@ -343,7 +342,7 @@ impl Contact {
         if lasted >= self.pauses.redial.wait_max || self.has_left(&url) {
             self.pauses.reset(kind);
         }
-        // Refused direct dials are normal for a peer behind a proxy.
+        // A proxy hides whether the peer refuses a dial.
         self.last_urls[kind as usize] = is_direct.then_some(url);
     }
 
@@ -645,11 +644,10 @@ impl Contact {
 }
 
 /// Returns how long the peer has not answered, if that is the error.
-fn silence(error: &ConnectionError) -> Option<Duration> {
-    use ConnectionError::{Dial, DialTimeout, ReadTimeout, WriteTimeout};
+const fn silence(error: &ConnectionError) -> Option<Duration> {
+    use ConnectionError::{DialTimeout, ReadTimeout, WriteTimeout};
     match error {
         DialTimeout(timeout) | ReadTimeout(timeout) | WriteTimeout(timeout) => Some(*timeout),
-        Dial(cause) => cause.get_ref()?.downcast_ref::<Unreached>()?.silence,
         _ => None,
     }
 }

@@ -89,7 +89,7 @@ impl Finding {
 
     /// Interprets the outcome of a greeting.
     pub(crate) fn of_greeting(error: Option<&ConnectionError>, has_tls: bool) -> Self {
-        use ConnectionError::{DialTimeout, HeadTruncated, Io, MemberMismatch, Replaced};
+        use ConnectionError::{DialTimeout, HeadTruncated, Io, MemberMismatch};
         match error {
             Some(ConnectionError::NotRaftwire) => Self::Other,
             Some(error) if error.is_from_proxy() => Self::Other,
@@ -97,9 +97,7 @@ impl Finding {
             // A member checks the address in a certificate after the handshake. That may be slow, and a refusal only closes the connection.
             Some(DialTimeout(_)) if !has_tls => Self::Silent,
             Some(error) if !has_tls && is_refusal(error) => Self::Mute,
-            Some(DialTimeout(_) | HeadTruncated | Io(_) | MemberMismatch | Replaced) => {
-                Self::Nothing
-            }
+            Some(DialTimeout(_) | HeadTruncated | Io(_) | MemberMismatch) => Self::Nothing,
             _ => Self::Raftwire,
         }
     }

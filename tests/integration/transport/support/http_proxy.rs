@@ -22,8 +22,6 @@ pub(crate) enum Mode {
     /// Answers each request with this status.
     Answers(u16),
     Hangs,
-    /// Forwards requests, but holds back those for streams, and refuses tunnels.
-    PassesNoStreams,
     /// Forwards each request after 3 s.
     Slow,
 }
@@ -135,10 +133,6 @@ impl HttpProxy {
         match mode {
             Mode::Hangs => std::future::pending().await,
             Mode::Answers(status) => Err(status),
-            Mode::PassesNoStreams if head.target.contains("/stream/") => {
-                std::future::pending().await
-            }
-            Mode::PassesNoStreams if head.method == "CONNECT" => Err(403),
             _ if head.headers.get("Proxy-Authorization") != Some(b"Basic YW5uOnBAc3M=") => Err(407),
             _ if head.target.starts_with('/') => Err(400),
             // Squid does this.
