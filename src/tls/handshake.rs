@@ -133,8 +133,14 @@ impl Tls {
     }
 
     /// Returns whether a client with these certificates passes the checks of the CA and of the allowed names.
+    ///
+    /// It may block while it reads the files.
     pub(crate) fn admits(&self, chain: &[rustls::pki_types::CertificateDer<'_>]) -> bool {
         use rustls::server::danger::ClientCertVerifier;
+        // The application may make all handshakes itself. Then nothing else reads the files again.
+        if self.update(Instant::now()).is_err() {
+            return false;
+        }
         let Sides { roots, server, .. } = lock(&self.0.sides).clone();
         let (Some(roots), [own, issuers @ ..]) = (roots, chain) else { return false };
         let algorithms = server.crypto_provider().signature_verification_algorithms;
@@ -153,12 +159,13 @@ impl Tls {
         // As in etcd, each handshake looks at the list of revoked certificates.
         if self.0.last_read.as_ref().is_some_and(is_old) || self.0.config.crl.is_some() {
             let tls = self.clone();
-            let read =
-                spawn_blocking(move || tls.0.revoked.update(now).and_then(|()| tls.read(now)))
-                    .await;
-            read?.map_err(io::Error::other)?;
+            spawn_blocking(move || tls.update(now)).await?.map_err(io::Error::other)?;
         }
         Ok(lock(&self.0.sides).clone())
+    }
+
+    fn update(&self, now: Instant) -> Result<(), TlsError> {
+        self.0.revoked.update(now).and_then(|()| self.read(now))
     }
 
     /// Reads the files, unless another thread has just done so.

@@ -117,3 +117,21 @@ async fn with_tls_a_url_without_it_is_an_error_by_default() {
     let added = member.transport.add_peer(MemberId(2), &[url("two")]);
     assert_matches!(added, Err(TransportError::Cleartext(_)));
 }
+
+#[tokio::test]
+async fn accept_sees_a_new_list_of_revoked_certificates() {
+    let authority = Authority::new();
+    let mut own = authority.issue("own", &["127.0.0.1"]);
+    own.crl = Some(authority.revoke(&[]));
+    let member = start(|it| it.tls = Some(Tls::new(own).unwrap()));
+    let peer = authority.issue_with("peer", &["127.0.0.1"], |it| it.serial_number = Some(7.into()));
+    let (of_application, peer) = (authority.member(), Tls::new(peer).unwrap());
+    for (revoked, is_member) in [(&[][..], true), (&[7], false)] {
+        authority.revoke(revoked);
+        let (near, far) = tokio::io::duplex(64 << 10);
+        let accepting = of_application.accept(Box::new(far) as BoxSocket, None);
+        let (accepted, _client) = tokio::join!(accepting, peer.connect(near, "127.0.0.1"));
+        let accepted = member.transport.accept(Box::new(accepted.unwrap()), None);
+        assert_eq!(is_open(accepted), is_member);
+    }
+}
