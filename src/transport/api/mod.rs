@@ -412,8 +412,12 @@ impl<M: TransportMessage> Transport<M> {
     /// that accepts nothing delays this call by up to the [write timeout](crate::transport::Timeouts::write).
     /// With groups or another dialect of raftwire, it also waits while the peer's handler holds messages back. So give it a timeout.
     pub async fn flush(&self) {
-        let flushes: Vec<_> = self.peers.receivers().iter().flat_map(|peer| peer.flush()).collect();
-        for flush in flushes {
+        let mut peers = self.peers.receivers();
+        let flushes: Vec<_> = peers.iter().flat_map(|peer| peer.flush()).collect();
+        // Meanwhile, the messages of a pipeline may move to a stream. `moved` is lazy, so it sees them there.
+        peers.retain(|peer| peer.pipeline_level().messages > 0);
+        let moved = peers.iter().filter_map(|peer| peer.queue(StreamKind::Message).flush());
+        for flush in flushes.into_iter().chain(moved) {
             // The queue drops the sender without using it. So the result is always an error.
             let _ = flush.await;
         }

@@ -442,7 +442,7 @@ impl Peer {
         streams.chain([&self.answers]).chain(&self.pipeline)
     }
 
-    fn pipeline_level(&self) -> QueueLevel {
+    pub(crate) fn pipeline_level(&self) -> QueueLevel {
         self.pipeline.iter().map(SendQueue::level).fold(QueueLevel::default(), Add::add)
     }
 

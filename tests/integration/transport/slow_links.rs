@@ -116,3 +116,20 @@ async fn a_connection_that_dies_within_a_message_ends_soon() {
         assert_eq!(one.recorder.losses().len(), 1, "{:?}", sent.message_type);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_stream_does_not_overtake_a_large_posted_proposal() {
+    let proxies = [(); 2].map(|()| Arc::new(Proxy::default()));
+    let [one, two] =
+        [0, 1].map(|at| Member::dialing(config_with(at as u64 + 1, |_| ()), proxies[at].clone()));
+    proxies[0].to.set(two.transport.clone()).unwrap();
+    proxies[1].to.set(one.transport.clone()).unwrap();
+    one.transport.add_peer(MemberId(2), &[url("other")]).unwrap();
+    let sent = [proposal(70 << 10), proposal(8), proposal(9)];
+    one.send_and_settle(&sent).await;
+    let opening = async { two.transport.add_peer(MemberId(1), &[url("other")]).unwrap() };
+    tokio::join!(biased; one.transport.flush(), opening);
+    assert_eq!(one.transport.status(MemberId(2)).waiting.messages, 0);
+    assert_open(&one, &two);
+    assert!(two.receive(3).await == sent);
+}
