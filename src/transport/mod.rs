@@ -11,10 +11,10 @@
 //! use raftwire::MemberId;
 //! use raftwire::transport::{Transport, TransportMessage};
 //!
-//! /// Whether the peer has not failed, and keeps up with what this member sends.
+//! /// Whether this member reaches the peer, and the peer keeps up with what it gets.
 //! fn is_healthy<M: TransportMessage>(transport: &Transport<M>, peer: MemberId) -> bool {
 //!     let status = transport.status(peer);
-//!     status.is_reachable != Some(false) && status.waiting.bytes < 16 << 20
+//!     status.is_reachable == Some(true) && status.waiting.bytes < 16 << 20
 //! }
 //! ```
 //!
