@@ -9,6 +9,7 @@ use raftwire::MemberId;
 use raftwire::raftpb::{Head, MessageType, RaftMessage};
 use std::collections::BTreeMap;
 use std::mem::take;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -25,6 +26,8 @@ pub(crate) struct OldNetwork<R: RaftCrate> {
     waiting: Mutex<BTreeMap<MemberId, Waiting>>,
     /// This node's last answer to a heartbeat, if it took the old network.
     old_answer: Mutex<Option<Head>>,
+    /// The id of this replica, or 0 until it has sent something other than a proposal.
+    own_id: AtomicU64,
 }
 
 #[derive(Default)]
@@ -35,7 +38,12 @@ struct Waiting {
 
 impl<R: RaftCrate> OldNetwork<R> {
     pub(crate) fn new(send: impl Fn(R::Message) + Send + Sync + 'static) -> Self {
-        Self { send: Box::new(send), waiting: Mutex::default(), old_answer: Mutex::default() }
+        Self {
+            send: Box::new(send),
+            waiting: Mutex::default(),
+            old_answer: Mutex::default(),
+            own_id: AtomicU64::new(0),
+        }
     }
 
     /// Returns the message if the caller is to send it with raftwire.
@@ -45,16 +53,19 @@ impl<R: RaftCrate> OldNetwork<R> {
         host: MemberId,
         message: R::Message,
     ) -> Option<R::Message> {
+        let head = R::head(&message);
+        if self.is_relayed(head) {
+            return None;
+        }
         let is_old = network.transport().is_presumed_old(host);
         // The transport goes on dialing only peers. A remote would keep its first verdict for ever.
         let is_known = is_old == Some(false) || network.transport().adopt_remote(host).is_ok();
         let is_dialing = is_known && is_old.is_none();
-        self.depose_old_leader(R::head(&message), is_old == Some(true));
+        self.depose_old_leader(head, is_old == Some(true));
         let mut waiting = self.waiting();
         let has_task = waiting.contains_key(&host);
         // A proposal must not wait, because its client may give up. If nothing is known about the leader, this node has heard
         // it on the old network.
-        let head = R::head(&message);
         if (is_dialing || has_task) && head.message_type != MessageType::PROP {
             let fits = waiting.entry(host).or_default().push(R::to_wire(message));
             drop(waiting);
@@ -71,6 +82,16 @@ impl<R: RaftCrate> OldNetwork<R> {
             return Some(message);
         }
         None
+    }
+
+    /// Returns whether this is another node's proposal, which the old network has delivered although this node does not lead.
+    ///
+    /// It may have waited there for the whole outage of this node. `Input::apply` drops those that arrive on raftwire.
+    fn is_relayed(&self, sent: Head) -> bool {
+        if sent.message_type != MessageType::PROP {
+            self.own_id.store(sent.from.0, Relaxed);
+        }
+        ![0, sent.from.0].contains(&self.own_id.load(Relaxed))
     }
 
     /// Tells a leader on the old network when a candidate on raftwire has taken this node from it.

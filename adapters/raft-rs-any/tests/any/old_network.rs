@@ -117,6 +117,14 @@ async fn a_proposal_does_not_wait_for_a_server_that_ignores_the_first_dial() {
 }
 
 #[tokio::test]
+async fn a_follower_does_not_pass_on_a_proposal_from_the_old_network() {
+    let (host, old, _silent) = start(|_| ());
+    host.network.send([message(MsgHeartbeatResponse, 1, 2)]);
+    host.network.send([3, 1].map(|from| message(MsgPropose, from, 2)));
+    assert_eq!(Vec::from_iter(old.try_iter().map(|it| it.from)), [1]);
+}
+
+#[tokio::test]
 async fn the_old_network_may_own_state_that_is_not_sync() {
     let ((sender, counts), mut count) = (mpsc::channel(), std::cell::Cell::new(0));
     let network = Host::<Build>::start(1, |_| ()).network.with_old(move |_| {
