@@ -5,7 +5,6 @@
 //! A request without entries is a *notice* of a new commit index. It may wait for the next append; see [`Pace`].
 
 use crate::RaftTypes;
-use crate::release;
 use crate::wire::{self, Ten, rpc_error};
 use futures_util::{Stream, StreamExt, stream};
 use openraft::base::BoxStream;
@@ -104,7 +103,7 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
             if self.flight.is_empty() {
                 return if self.input.is_some() { Poll::Pending } else { Poll::Ready(None) };
             }
-            let (outcome, _) = ready!(self.flight.poll_answer(self.target, cx))?;
+            let outcome = ready!(self.flight.poll_answer(self.target, cx))?;
             if let Some(result) = self.result(outcome) {
                 return Poll::Ready(Some(Ok(result)));
             }
@@ -127,9 +126,9 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
                 self.pace.append(now);
                 let is_newest = self.target.record_append(now, &wire::append(&request));
                 let may_defer = std::mem::replace(&mut self.has_caught_up, is_newest) && is_newest;
-                let unanswered = self.flight.newest().filter(|it| may_defer && it.prev != it.last);
-                if let Some(last) = unanswered.map(|it| it.last.clone())
-                    && self.straggler.defer(self.target, &self.flight, last.as_ref())
+                if may_defer
+                    && let Some(last) = self.flight.newest_entry()
+                    && self.straggler.defer(self.target, &self.flight, Some(last))
                 {
                     (self.rest, self.has_caught_up) = (Some(request), false);
                     return self.next_request(cx);
@@ -164,7 +163,7 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
     /// Converts a follower's answer into a result for openraft. Returns `None` until the whole first request is answered.
     fn result(&mut self, outcome: Outcome<Ten<C>>) -> Option<AppendResult<C>> {
         let Outcome::Accepted(accepted) = outcome else {
-            return Some(release::append_result(outcome));
+            return Some(wire::append_result(outcome));
         };
         // The first request may be a probe. openraft ends a probe at its first result, and sends the other parts again.
         if accepted < self.first_end {

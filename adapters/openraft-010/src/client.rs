@@ -2,8 +2,7 @@
 
 use crate::RaftTypes;
 use crate::appends::Appends;
-use crate::release;
-use crate::snapshots::{Data, Snapshots};
+use crate::snapshots::Snapshots;
 use crate::wire::{self, Ten, rpc_error};
 use futures_util::{Stream, StreamExt, stream};
 use openraft::RPCTypes;
@@ -54,19 +53,20 @@ impl<C: RaftTypes, D> Client<C, D> {
     async fn ask_for_vote(
         &self,
         message_type: MessageType,
-        request: VoteRequest<C>,
+        VoteRequest { vote, last_log_id: last, leadership_transfer_from: from }: VoteRequest<C>,
         option: RPCOption,
     ) -> Result<VoteResponse<C>, RPCError<C>> {
         let target = self.target.get();
-        let vote = (message_type == MessageType::VOTE).then(|| request.vote.clone());
-        let request = release::vote_request(&target.link.codec, message_type, request);
+        let codec = &target.link.codec;
+        let request = codec.vote_request(message_type, &vote, last.as_ref(), from.as_ref());
+        let vote = (message_type == MessageType::VOTE).then_some(vote);
         let answer = target.ask_for_vote(vote, request, option.soft_ttl()).await;
         let Ballot { vote, last, flag } = answer.map_err(|it| rpc_error(RPCTypes::Vote, it))?;
         Ok(VoteResponse::new(vote, last, flag))
     }
 }
 
-impl<C: RaftTypes, D: Data + 'static> RaftNetworkV2<C> for Client<C, D> {
+impl<C: RaftTypes, D: Send + 'static> RaftNetworkV2<C> for Client<C, D> {
     type SnapshotData = D;
 
     async fn append_entries(
@@ -134,7 +134,7 @@ impl<C: RaftTypes, D: Data + 'static> RaftNetworkV2<C> for Client<C, D> {
             let request = target.link.codec.snapshot_request(&vote, wire::meta(snapshot.meta));
             let request = request.map_err(|error| target.unreachable(error))?;
             let (snapshots, data) = (self.snapshots.clone(), snapshot.snapshot);
-            let body = SnapshotBody::later(async move { snapshots.body(data).await });
+            let body = SnapshotBody::later(async move { (snapshots.send)(data).await });
             let within = option.soft_ttl();
             target.send_snapshot(request, body, within, Codec::read_vote_answer, |_| false).await
         };

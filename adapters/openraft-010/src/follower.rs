@@ -1,7 +1,7 @@
 //! The follower's side of appends and heartbeats.
 
+use crate::RaftTypes;
 use crate::wire::{self, Ten};
-use crate::{RaftTypes, release};
 use futures_util::{FutureExt, StreamExt, stream};
 use openraft::Raft;
 use openraft::raft::AppendEntriesRequest;
@@ -11,11 +11,11 @@ use raftwire::buf::Charge;
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::transport::internal::Alarm;
 use raftwire_openraft_core::internal::{
-    Caller, Link, Outcome, Place, REQUESTS_MAX, STOPPED, failure,
+    Caller, Link, Outcome, Place, REQUESTS_MAX, STOPPED, failure, lock,
 };
 use std::collections::{HashMap, VecDeque};
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Poll, ready};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -42,10 +42,6 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Follower<C, S> {
         Arc::new(Self { link, raft, streams: Mutex::default() })
     }
 
-    fn streams(&self) -> MutexGuard<'_, Streams<C>> {
-        lock(&self.streams)
-    }
-
     /// Handles an append or a heartbeat.
     pub(crate) fn receive(self: &Arc<Self>, caller: Caller, mut message: Message) {
         let is_heartbeat = message.message_type == MessageType::HEARTBEAT;
@@ -65,7 +61,7 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Follower<C, S> {
 
     async fn answer_heartbeat(self: Arc<Self>, caller: Caller, request: AppendEntriesRequest<C>) {
         let Self { link, raft, .. } = &*self;
-        match raft.append_entries(request).await.map(release::outcome) {
+        match raft.append_entries(request).await.map(wire::outcome) {
             Ok(outcome) => link.answer_append(caller, 1, &outcome),
             Err(_) => link.answer(caller, failure(STOPPED)),
         }
@@ -76,7 +72,7 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Follower<C, S> {
     /// The leader sends many appends in one long RPC, and openraft reads them from one stream.
     /// When the leader starts a new RPC, this follower replaces that stream.
     fn append(self: &Arc<Self>, caller: Caller, mut request: Queued<C>) {
-        let mut streams = self.streams();
+        let mut streams = lock(&self.streams);
         if let Some((_, stream)) = streams.get(&caller.peer).filter(|(known, _)| *known == caller) {
             match stream.try_send(request) {
                 Err(mpsc::error::TrySendError::Closed(unsent)) => request = unsent,
@@ -135,14 +131,10 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Follower<C, S> {
             };
         }
         match next {
-            Some(Ok(refusal)) => link.answer_append(caller, 1, &release::outcome(refusal)),
+            Some(Ok(refusal)) => link.answer_append(caller, 1, &wire::outcome(refusal)),
             Some(Err(_)) => link.answer(caller, failure(STOPPED)),
             None => {}
         }
-        self.streams().retain(|_, (_, stream)| !stream.is_closed());
+        lock(&self.streams).retain(|_, (_, stream)| !stream.is_closed());
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,7 +1,6 @@
 //! The port and the connections of a process.
 
 use crate::network::Network;
-use crate::snapshots::NewData;
 use crate::types::{NodeAddress, SnapshotData, nodes};
 use crate::{RaftTypes, TypeConfig};
 use raftwire::GroupId;
@@ -29,7 +28,7 @@ impl Host {
     ///
     /// The node ids must be integers or strings. In all other respects, this method works like [`network`](Self::network).
     #[must_use]
-    pub fn network_with<C, D: NewData, F>(&self, group: GroupId, _format: F) -> Network<C, D>
+    pub fn network_with<C, D: SnapshotData, F>(&self, group: GroupId, _format: F) -> Network<C, D>
     where
         C: RaftTypes<Node: NodeAddress>,
         F: Format<C::D>,
@@ -43,7 +42,7 @@ impl Host {
     ///
     /// `address` returns the `HOST:PORT` or the URL of a node's host. In all other respects, this method works like [`network`](Self::network).
     #[must_use]
-    pub fn network_with_nodes<C, D: NewData, F>(
+    pub fn network_with_nodes<C, D: SnapshotData, F>(
         &self,
         group: GroupId,
         _format: F,

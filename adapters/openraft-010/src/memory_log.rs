@@ -5,10 +5,11 @@ use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::alias::{LogIdOf, VoteOf};
 use openraft::{LogIdOptionExt, LogState, RaftLogReader, RaftTypeConfig};
+use raftwire_openraft_core::internal::lock;
 use std::collections::VecDeque;
 use std::io;
 use std::ops::{Bound, RangeBounds};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// A log in memory, for a first try, for tests and for benchmarks. All clones are the same log.
 ///
@@ -59,12 +60,6 @@ impl<C: RaftTypeConfig> MemoryLog<C, false> {
     }
 }
 
-impl<C: RaftTypeConfig, const IS_BYTES: bool> MemoryLog<C, IS_BYTES> {
-    fn log(&self) -> MutexGuard<'_, Log<C>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl<C: RaftTypeConfig<Entry: Clone>, const IS_BYTES: bool> RaftLogReader<C>
     for MemoryLog<C, IS_BYTES>
 {
@@ -72,7 +67,7 @@ impl<C: RaftTypeConfig<Entry: Clone>, const IS_BYTES: bool> RaftLogReader<C>
         &mut self,
         range: R,
     ) -> io::Result<Vec<C::Entry>> {
-        let log = self.log();
+        let log = lock(&self.0);
         let start = log.count_before(match range.start_bound() {
             Bound::Included(index) => *index,
             Bound::Excluded(index) => index.saturating_add(1),
@@ -83,7 +78,7 @@ impl<C: RaftTypeConfig<Entry: Clone>, const IS_BYTES: bool> RaftLogReader<C>
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<VoteOf<C>>> {
-        Ok(self.log().vote.clone())
+        Ok(lock(&self.0).vote.clone())
     }
 }
 
@@ -93,7 +88,7 @@ impl<C: RaftTypes<Entry: Clone>, const IS_BYTES: bool> RaftLogStorage<C>
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<C>> {
-        let log = self.log();
+        let log = lock(&self.0);
         let last_log_id = log.entries.back().map(|entry| entry.log_id());
         let last_log_id = last_log_id.or_else(|| log.purged.clone());
         Ok(LogState { last_purged_log_id: log.purged.clone(), last_log_id })
@@ -104,7 +99,7 @@ impl<C: RaftTypes<Entry: Clone>, const IS_BYTES: bool> RaftLogStorage<C>
     }
 
     async fn save_vote(&mut self, vote: &VoteOf<C>) -> io::Result<()> {
-        self.log().vote = Some(vote.clone());
+        lock(&self.0).vote = Some(vote.clone());
         Ok(())
     }
 
@@ -112,20 +107,20 @@ impl<C: RaftTypes<Entry: Clone>, const IS_BYTES: bool> RaftLogStorage<C>
     where
         I: IntoIterator<Item = C::Entry> + Send,
     {
-        self.log().entries.extend(entries);
+        lock(&self.0).entries.extend(entries);
         callback.io_completed(Ok(()));
         Ok(())
     }
 
     async fn truncate_after(&mut self, last: Option<LogIdOf<C>>) -> io::Result<()> {
-        let mut log = self.log();
+        let mut log = lock(&self.0);
         let kept = log.count_before(last.next_index());
         log.entries.truncate(kept);
         Ok(())
     }
 
     async fn purge(&mut self, last: LogIdOf<C>) -> io::Result<()> {
-        let mut log = self.log();
+        let mut log = lock(&self.0);
         let purged = log.count_before(last.index + 1);
         log.entries.drain(..purged);
         log.purged = Some(last);

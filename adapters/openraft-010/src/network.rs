@@ -2,10 +2,11 @@
 
 use crate::client::Client;
 use crate::forwarder::{Forwarder, Own};
+use crate::own::Members;
 use crate::server::Server;
-use crate::snapshots::{Data, NewData, Snapshots};
+use crate::snapshots::Snapshots;
 use crate::wire::Ten;
-use crate::{RaftTypes, release};
+use crate::{RaftTypes, SnapshotData};
 use openraft::async_runtime::WatchReceiver;
 use openraft::storage::RaftStateMachine;
 use openraft::{LogIndexOptionExt, Raft, RaftMetrics, RaftNetworkFactory};
@@ -39,7 +40,7 @@ impl<C: RaftTypes> Linked<C> for Link<Ten<C>> {
 impl<C: RaftTypes, D> Network<C, D> {
     pub(crate) fn new(link: Arc<Link<Ten<C>>>) -> Self
     where
-        D: NewData,
+        D: SnapshotData,
     {
         Self::with(link, Snapshots::by_trait())
     }
@@ -53,7 +54,7 @@ impl<C: RaftTypes, D> Network<C, D> {
     }
 }
 
-impl<C: RaftTypes, D: Data + 'static> Network<C, D> {
+impl<C: RaftTypes, D: Send + 'static> Network<C, D> {
     /// Makes this node the replica `id`, which may differ from the id of its host. Call this on all nodes of the group.
     ///
     /// `host_of` returns the id that a replica's host has in [`HostConfig::new`](crate::HostConfig::new). A host has one replica
@@ -124,7 +125,7 @@ fn follow_addresses<C: RaftTypes, S: RaftStateMachine<C>>(
                 let now = server.borrow_watched();
                 (now.vote.clone(), now.membership_config.clone())
             };
-            link.learn(&release::members::<C>(&membership), membership.log_id().clone());
+            link.learn(&Members::new(membership.membership().clone()), membership.log_id().clone());
             // openraft's metrics include the time of the last contact with the leader, so they change with each append.
             let changed = async {
                 loop {
@@ -147,23 +148,17 @@ fn is_current<C: RaftTypes>(link: &Link<Ten<C>>, metrics: &RaftMetrics<C>) -> bo
     metrics.last_log_index.next_index() >= link.committed(&metrics.vote)
 }
 
-impl<C: RaftTypes, D: Data + 'static> RaftNetworkFactory<C> for Network<C, D> {
+impl<C: RaftTypes, D: Send + 'static> RaftNetworkFactory<C> for Network<C, D> {
     type Network = Client<C, D>;
 
     async fn new_client(&mut self, target: C::NodeId, node: &C::Node) -> Client<C, D> {
-        Client::new(
-            Target::new(self.link(), target, node),
-            MessageType::APP,
-            self.snapshots.clone(),
-        )
+        let target = Target::new(self.link(), target, node);
+        Client::new(target, MessageType::APP, self.snapshots.clone())
     }
 
     async fn new_heartbeat_client(&mut self, target: C::NodeId, node: &C::Node) -> Client<C, D> {
-        Client::new(
-            Target::new(self.link(), target, node),
-            MessageType::HEARTBEAT,
-            self.snapshots.clone(),
-        )
+        let target = Target::new(self.link(), target, node);
+        Client::new(target, MessageType::HEARTBEAT, self.snapshots.clone())
     }
 }
 

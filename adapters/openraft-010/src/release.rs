@@ -4,13 +4,9 @@ use crate::bounds::{CommittedLeaderParts, RaftTypes};
 use crate::own::{EntryParts, Members, MembershipParts};
 use crate::wire::Ten;
 use openraft::LogId;
-use openraft::raft::{AppendError, AppendResult, ConflictHint, VoteRequest};
-use openraft::type_config::alias::{CommittedLeaderIdOf, LogIdOf, StoredMembershipOf};
+use openraft::type_config::alias::{CommittedLeaderIdOf, LogIdOf};
 use openraft::vote::{RaftLeaderId, RaftTerm, RaftVote};
-use raftwire::MemberId;
-use raftwire::raftpb::{Message, MessageType};
-use raftwire_openraft_core::BoxError;
-use raftwire_openraft_core::internal::{Codec, Coder, Content, Leader, Outcome, Release};
+use raftwire_openraft_core::internal::{Coder, Content, Leader, Release};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,7 +55,7 @@ impl<C: RaftTypes> Release for Ten<C> {
     }
 
     fn entry(id: LogIdOf<C>, content: Content<Self::Data, Self::Membership>) -> Option<C::Entry> {
-        EntryParts::join(id, content.map_membership(membership::<C>))
+        EntryParts::join(id, content.map_membership(|it| it.membership))
     }
 
     fn voters(members: &Self::Membership) -> &[BTreeSet<C::NodeId>] {
@@ -76,53 +72,4 @@ impl<C: RaftTypes> Release for Ten<C> {
     ) -> Option<Self::Membership> {
         MembershipParts::join(voters, nodes).map(Members::new)
     }
-}
-
-pub(crate) fn members<C: RaftTypes>(stored: &StoredMembershipOf<C>) -> Members<C::Membership> {
-    Members::new(stored.membership().clone())
-}
-
-pub(crate) fn membership<C: RaftTypes>(members: Members<C::Membership>) -> C::Membership {
-    members.membership
-}
-
-pub(crate) fn outcome<C: RaftTypes>(result: AppendResult<C>) -> Outcome<Ten<C>> {
-    match result {
-        Ok(last) => Outcome::Accepted(last),
-        Err(AppendError::Conflict { log_id, hint: None }) => Outcome::Conflict(log_id),
-        Err(AppendError::Conflict { log_id, hint: Some(hint) }) => {
-            Outcome::Hinted(log_id, hint.log_ids)
-        }
-        Err(AppendError::HigherVote(vote)) => Outcome::HigherVote(vote),
-    }
-}
-
-pub(crate) fn append_result<C: RaftTypes>(outcome: Outcome<Ten<C>>) -> AppendResult<C> {
-    match outcome {
-        Outcome::Accepted(last) => Ok(last),
-        Outcome::Conflict(log_id) => Err(AppendError::Conflict { log_id, hint: None }),
-        Outcome::Hinted(log_id, samples) => {
-            Err(AppendError::Conflict { log_id, hint: Some(ConflictHint::new(samples)) })
-        }
-        Outcome::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
-    }
-}
-
-pub(crate) fn vote_request<C: RaftTypes>(
-    codec: &Codec<Ten<C>>,
-    message_type: MessageType,
-    request: VoteRequest<C>,
-) -> Result<Message, BoxError> {
-    let VoteRequest { vote, last_log_id: last, leadership_transfer_from: from } = request;
-    codec.vote_request(message_type, &vote, last.as_ref(), from.as_ref())
-}
-
-pub(crate) fn read_vote_request<C: RaftTypes>(
-    codec: &Codec<Ten<C>>,
-    peer: MemberId,
-    message: &Message,
-) -> Result<VoteRequest<C>, BoxError> {
-    let (vote, last) = codec.read_vote_request(peer, message)?;
-    let leadership_transfer_from = codec.read_transfer_vote(message)?;
-    Ok(VoteRequest { vote, last_log_id: last, leadership_transfer_from })
 }

@@ -1,10 +1,10 @@
 //! Receives requests from other nodes, passes them to the local `Raft`, and sends back the responses.
 
+use crate::RaftTypes;
 use crate::follower::Follower;
-use crate::snapshots::{Data, Snapshots};
+use crate::snapshots::Snapshots;
 use crate::wire::{self, Ten};
-use crate::{RaftTypes, release};
-use openraft::raft::{TransferLeaderRequest, VoteResponse};
+use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 use openraft::storage::RaftStateMachine;
 use openraft::{Raft, Snapshot};
 use raftwire::raftpb::{Message, MessageType};
@@ -44,8 +44,9 @@ async fn answer<C: RaftTypes, S: RaftStateMachine<C>>(
 ) -> Result<Message, BoxError> {
     match message.message_type {
         MessageType::VOTE | MessageType::PRE_VOTE => {
-            let sender = link.sender(peer, &message).map_err(not_valid)?;
-            let request = release::read_vote_request(codec, sender, &message).map_err(not_valid)?;
+            let (vote, last_log_id) = link.read_vote_request(peer, &message).map_err(not_valid)?;
+            let leadership_transfer_from = codec.read_transfer_vote(&message).map_err(not_valid)?;
+            let request = VoteRequest { vote, last_log_id, leadership_transfer_from };
             let response = match message.message_type {
                 MessageType::VOTE => raft.vote(request).await.map_err(|_| STOPPED)?,
                 _ => raft.pre_vote(request).await.map_err(|_| STOPPED)?,
@@ -63,7 +64,7 @@ async fn answer<C: RaftTypes, S: RaftStateMachine<C>>(
     }
 }
 
-impl<C: RaftTypes, S: RaftStateMachine<C, SnapshotData: Data>> MessageHandler<Message>
+impl<C: RaftTypes, S: RaftStateMachine<C, SnapshotData: Send>> MessageHandler<Message>
     for Server<C, S>
 {
     fn message(&self, peer: MemberId, message: Message) {
@@ -92,7 +93,7 @@ impl<C: RaftTypes, S: RaftStateMachine<C, SnapshotData: Data>> MessageHandler<Me
         let (link, raft) = (self.link.clone(), self.raft.clone());
         let (vote, meta) = link.read_snapshot(peer, request)?;
         let _runtime = self.link.host.runtime.enter();
-        let snapshot = self.snapshots.receive(reader)?;
+        let snapshot = (self.snapshots.receive)(reader)?;
         // Read the body to its end. Only a complete body proves that the leader has not failed or canceled the snapshot.
         io::copy(reader, &mut io::sink())?;
         let snapshot = Snapshot { meta: wire::snapshot_meta(meta), snapshot };

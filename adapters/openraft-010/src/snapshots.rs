@@ -6,11 +6,6 @@ use raftwire::transport::SnapshotBody;
 use raftwire_openraft_core::internal::{BoxFuture, Coder};
 use std::io::{self, Read};
 
-/// The bound on the data of a new network.
-pub(crate) use crate::SnapshotData as NewData;
-/// The bound on the data of a network that is in use.
-pub(crate) use std::marker::Send as Data;
-
 // A host's new network may have any data. With one type here, the compiler infers that type.
 impl<C: RaftTypes> Network<C, Bytes> {
     /// Sends and receives snapshots with your functions, so their data may have any type.
@@ -84,8 +79,8 @@ type Sender<D> = dyn Fn(D) -> BoxFuture<'static, io::Result<SnapshotBody>> + Sen
 type Receiver<D> = dyn Fn(&mut dyn Read) -> io::Result<D> + Send + Sync;
 
 pub(crate) struct Snapshots<D> {
-    send: Box<Sender<D>>,
-    receive: Box<Receiver<D>>,
+    pub(crate) send: Box<Sender<D>>,
+    pub(crate) receive: Box<Receiver<D>>,
 }
 
 impl<D> Snapshots<D> {
@@ -101,13 +96,5 @@ impl<D> Snapshots<D> {
         D: SnapshotData,
     {
         Self::new(|data| async { D::into_body(data) }, D::receive)
-    }
-
-    pub(crate) async fn body(&self, data: D) -> io::Result<SnapshotBody> {
-        (self.send)(data).await
-    }
-
-    pub(crate) fn receive(&self, reader: &mut dyn Read) -> io::Result<D> {
-        (self.receive)(reader)
     }
 }

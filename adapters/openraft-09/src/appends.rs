@@ -271,8 +271,8 @@ impl<C: RaftTypes> Transfer<C> {
         poll_fn(move |cx| {
             while !self.flight.is_empty() {
                 match self.flight.poll_answer(target, cx)? {
-                    Poll::Ready((Outcome::Accepted(last), _)) => self.accepted = last,
-                    Poll::Ready((refusal, _)) => return Poll::Ready(Ok(Some(refusal))),
+                    Poll::Ready(Outcome::Accepted(last)) => self.accepted = last,
+                    Poll::Ready(refusal) => return Poll::Ready(Ok(Some(refusal))),
                     Poll::Pending => {
                         ready!(due.map_or(Poll::Pending, |due| alarm.poll(due, cx)));
                         break;

@@ -3,10 +3,11 @@
 use crate::types::RaftTypes;
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{Entry, LogId, LogState, RaftLogReader, StorageError, Vote};
+use raftwire_openraft_core::internal::lock;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::RangeBounds;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 type Result<T, C> = std::result::Result<T, StorageError<<C as openraft::RaftTypeConfig>::NodeId>>;
 
@@ -29,10 +30,6 @@ impl<C: RaftTypes> MemoryLog<C> {
     pub fn new() -> Self {
         Self::default()
     }
-
-    fn log(&self) -> MutexGuard<'_, Log<C>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl<C: RaftTypes<D: Clone>> RaftLogReader<C> for MemoryLog<C> {
@@ -40,7 +37,7 @@ impl<C: RaftTypes<D: Clone>> RaftLogReader<C> for MemoryLog<C> {
         &mut self,
         range: R,
     ) -> Result<Vec<Entry<C>>, C> {
-        let log = self.log();
+        let log = lock(&self.0);
         // `BTreeMap::range` panics if a range ends before its start.
         let from = log.entries.range((range.start_bound().cloned(), std::ops::Bound::Unbounded));
         Ok(from.take_while(|(index, _)| range.contains(*index)).map(|it| it.1.clone()).collect())
@@ -51,7 +48,7 @@ impl<C: RaftTypes<D: Clone>> RaftLogStorage<C> for MemoryLog<C> {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<C>, C> {
-        let log = self.log();
+        let log = lock(&self.0);
         let last = log.entries.last_key_value().map(|(_, entry)| &entry.log_id);
         let last_log_id = last.or(log.purged.as_ref()).cloned();
         Ok(LogState { last_purged_log_id: log.purged.clone(), last_log_id })
@@ -62,30 +59,30 @@ impl<C: RaftTypes<D: Clone>> RaftLogStorage<C> for MemoryLog<C> {
     }
 
     async fn save_vote(&mut self, vote: &Vote<C::NodeId>) -> Result<(), C> {
-        self.log().vote = Some(vote.clone());
+        lock(&self.0).vote = Some(vote.clone());
         Ok(())
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote<C::NodeId>>, C> {
-        Ok(self.log().vote.clone())
+        Ok(lock(&self.0).vote.clone())
     }
 
     async fn append<I>(&mut self, entries: I, callback: LogFlushed<C>) -> Result<(), C>
     where
         I: IntoIterator<Item = Entry<C>> + Send,
     {
-        self.log().entries.extend(entries.into_iter().map(|entry| (entry.log_id.index, entry)));
+        lock(&self.0).entries.extend(entries.into_iter().map(|entry| (entry.log_id.index, entry)));
         callback.log_io_completed(Ok(()));
         Ok(())
     }
 
     async fn truncate(&mut self, first: LogId<C::NodeId>) -> Result<(), C> {
-        self.log().entries.split_off(&first.index);
+        lock(&self.0).entries.split_off(&first.index);
         Ok(())
     }
 
     async fn purge(&mut self, last: LogId<C::NodeId>) -> Result<(), C> {
-        let mut log = self.log();
+        let mut log = lock(&self.0);
         log.entries = log.entries.split_off(&(last.index + 1));
         log.purged = Some(last);
         Ok(())
@@ -94,6 +91,6 @@ impl<C: RaftTypes<D: Clone>> RaftLogStorage<C> for MemoryLog<C> {
 
 impl<C: RaftTypes> fmt::Debug for MemoryLog<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MemoryLog").field("entries", &self.log().entries.len()).finish()
+        f.debug_struct("MemoryLog").field("entries", &lock(&self.0).entries.len()).finish()
     }
 }

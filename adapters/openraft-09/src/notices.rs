@@ -16,8 +16,8 @@ use crate::wire::Nine;
 use openraft::raft::AppendEntriesRequest;
 use openraft::{LogId, Vote};
 use raftwire::raftpb::{Message, MessageType};
-use raftwire_openraft_core::internal::{Link, NOTICE_DELAY, Pace, Route, Target};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use raftwire_openraft_core::internal::{Link, NOTICE_DELAY, Pace, Route, Target, lock};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
@@ -155,8 +155,4 @@ async fn send_late<C: RaftTypes>(
         };
         sleep_until(next).await;
     }
-}
-
-fn lock(waiting: &Mutex<Waiting>) -> MutexGuard<'_, Waiting> {
-    waiting.lock().unwrap_or_else(PoisonError::into_inner)
 }

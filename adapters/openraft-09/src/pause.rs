@@ -8,9 +8,9 @@ use crate::wire::Nine;
 use openraft::Vote;
 use openraft::network::Backoff;
 use raftwire::raftpb::MessageType;
-use raftwire_openraft_core::internal::{Append, Codec, Fault, Outcome, Target};
+use raftwire_openraft_core::internal::{Append, Codec, Fault, Outcome, Target, lock};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -89,8 +89,4 @@ pub(crate) async fn with_heartbeats<C: RaftTypes>(
         sent = send => sent,
         deposed = heartbeats => deposed,
     }
-}
-
-fn lock(end: &Mutex<Option<Instant>>) -> MutexGuard<'_, Option<Instant>> {
-    end.lock().unwrap_or_else(PoisonError::into_inner)
 }

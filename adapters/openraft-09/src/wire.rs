@@ -6,7 +6,7 @@ use openraft::{
     AnyError, CommittedLeaderId, Entry, EntryPayload, LogId, Membership, NodeId, RPCTypes,
     RaftTypeConfig, SnapshotMeta, StoredMembership, Vote,
 };
-use raftwire_openraft_core::internal::{Content, Fault, Leader, Meta, Release};
+use raftwire_openraft_core::internal::{Coder, Content, Fault, Leader, Meta, Release};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -35,10 +35,14 @@ impl<I: NodeId> WithoutNode<I> for CommittedLeaderId<I> {}
 impl<C: RaftTypes> Release for Nine<C> {
     type Vote = Vote<C::NodeId>;
     type LogId = LogId<C::NodeId>;
+    type Id = C::NodeId;
+    type Node = C::Node;
+    type Command = C::D;
+    type Membership = Membership<C::NodeId, C::Node>;
+    type Entry = C::Entry;
+    type Data = C::D;
 
     const SYNCS_EACH_ENTRY: bool = true;
-
-    raftwire_openraft_core::define_entries!();
 
     fn split_vote(Vote { leader_id, committed }: &Self::Vote) -> (Leader<'_, C::NodeId>, bool) {
         let node = leader_id.voted_for().map(Cow::Owned);
@@ -61,6 +65,39 @@ impl<C: RaftTypes> Release for Nine<C> {
         let leader_id = CommittedLeaderId::new(term, node.unwrap_or_default());
         // `LogId::new` panics at some ids of term 0.
         (has_node || leader_id.voted_for().is_none()).then_some(LogId { leader_id, index })
+    }
+
+    fn data_coder(commands: Coder<C::D>) -> Coder<C::D> {
+        commands
+    }
+
+    fn entry_id(entry: &C::Entry) -> Cow<'_, Self::LogId> {
+        Cow::Borrowed(&entry.log_id)
+    }
+
+    fn content(entry: &C::Entry) -> Content<&C::D, Self::Membership> {
+        match &entry.payload {
+            EntryPayload::Blank => Content::Blank,
+            EntryPayload::Normal(command) => Content::Command(command),
+            EntryPayload::Membership(membership) => Content::Membership(membership.clone()),
+        }
+    }
+
+    fn entry(log_id: Self::LogId, content: Content<C::D, Self::Membership>) -> Option<C::Entry> {
+        let payload = match content {
+            Content::Blank => EntryPayload::Blank,
+            Content::Command(command) => EntryPayload::Normal(command),
+            Content::Membership(membership) => EntryPayload::Membership(membership),
+        };
+        Some(Entry { log_id, payload })
+    }
+
+    fn voters(membership: &Self::Membership) -> &[BTreeSet<C::NodeId>] {
+        membership.get_joint_config()
+    }
+
+    fn nodes(membership: &Self::Membership) -> impl Iterator<Item = (&C::NodeId, &C::Node)> {
+        membership.nodes()
     }
 
     fn membership(

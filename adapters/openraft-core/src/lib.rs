@@ -8,6 +8,7 @@
 //!
 //! | module | job |
 //! |---|---|
+//! | `mutex` | locks a mutex |
 //! | `error` | the error of a call between nodes |
 //! | `format` | turns an application's values into bytes |
 //! | `wire` | turns openraft's requests, answers and ids into the transport's |
@@ -51,6 +52,7 @@ mod host;
 #[cfg(test)]
 mod layers;
 mod macros;
+mod mutex;
 #[doc(hidden)]
 mod wire;
 
@@ -69,7 +71,7 @@ pub use wire::id::member_of;
 /// Only the adapters use these items. They may change with any version.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::client::flight::{Answered, Flight, Sent};
+    pub use crate::client::flight::Flight;
     pub use crate::client::pace::{NOTICE_DELAY, Pace};
     pub use crate::client::straggler::Straggler;
     pub use crate::client::switch::Switch;
@@ -84,7 +86,8 @@ pub mod internal {
     pub use crate::host::Host;
     pub use crate::host::calls::{Call, Calls, REQUESTS_MAX};
     pub use crate::host::groups::BoxFuture;
-    pub use crate::wire::append::{Append, ENTRIES_MAX, Encoded, Outcome, REQUEST_BYTES, Received};
+    pub use crate::mutex::lock;
+    pub use crate::wire::append::{Append, Encoded, Outcome, Received};
     pub use crate::wire::forwarded::ReadMark;
     pub use crate::wire::id::{NodeId, member_id};
     pub use crate::wire::release::{Content, Leader, Release};

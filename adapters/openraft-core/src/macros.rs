@@ -1,7 +1,7 @@
 //! Items that are the same in all adapters.
 //!
 //! Macros define these items in each adapter. So the adapter can add methods, and implement the traits for openraft's types.
-//! The macros for public items put them into a module with its own imports, so the caller's imports do not matter.
+//! Each macro puts them into a module with its own imports, so the caller's imports do not matter.
 
 /// Defines `Host`, with all methods that take no type of openraft.
 #[doc(hidden)]
@@ -16,7 +16,7 @@ macro_rules! define_host {
             use ::raftwire::{ClusterId, GroupId};
             use ::std::io;
             use ::std::net::{TcpListener, ToSocketAddrs};
-            use $crate::HostConfig;
+            use $crate::{HostConfig, internal::Host as Inner};
 
             /// One port, and the connections to all other hosts.
             ///
@@ -30,7 +30,7 @@ macro_rules! define_host {
             /// All clones are the same host.
             #[derive(Clone, Debug)]
             pub struct Host {
-                pub(super) inner: $crate::internal::Host,
+                pub(super) inner: Inner,
             }
 
             impl Host {
@@ -46,8 +46,7 @@ macro_rules! define_host {
                     cluster: ClusterId,
                     address: impl ToSocketAddrs,
                 ) -> Result<Self, TransportError> {
-                    $crate::internal::Host::listen(node, cluster, address)
-                        .map(|inner| Self { inner })
+                    Inner::listen(node, cluster, address).map(|inner| Self { inner })
                 }
 
                 /// Starts a host that listens at `address`, such as `0.0.0.0:2380`. It runs on the current tokio runtime.
@@ -57,7 +56,7 @@ macro_rules! define_host {
                 /// The address cannot be used, or a setting is invalid. An address like `0.0.0.0` needs [`HostConfig::address`].
                 /// An address beyond loopback needs a secret, TLS with a CA, or [`HostConfig::trusts_network`].
                 pub fn bind(config: HostConfig, address: impl ToSocketAddrs) -> io::Result<Self> {
-                    $crate::internal::Host::bind(config, address).map(|inner| Self { inner })
+                    Inner::bind(config, address).map(|inner| Self { inner })
                 }
 
                 /// Starts a host without a port of its own. It needs [`HostConfig::address`].
@@ -70,7 +69,7 @@ macro_rules! define_host {
                 ///
                 /// A setting is invalid.
                 pub fn unbound(config: HostConfig) -> io::Result<Self> {
-                    $crate::internal::Host::unbound(config).map(|inner| Self { inner })
+                    Inner::unbound(config).map(|inner| Self { inner })
                 }
 
                 /// Starts a host with a listener of your own. It runs on the current tokio runtime.
@@ -85,8 +84,7 @@ macro_rules! define_host {
                     config: TransportConfig,
                     listener: TcpListener,
                 ) -> Result<Self, TransportError> {
-                    $crate::internal::Host::start(config, Some(listener))
-                        .map(|inner| Self { inner })
+                    Inner::start(config, Some(listener)).map(|inner| Self { inner })
                 }
 
                 /// Returns the address of this host, for its node in a membership.
@@ -289,56 +287,6 @@ macro_rules! define_traits {
                     Vec::receive(reader).map(Self::new)
                 }
             }
-        }
-    };
-}
-
-/// Defines the items of `Release` for entries and memberships, within an `impl<C: RaftTypes>`. The caller imports their types.
-#[doc(hidden)]
-#[macro_export]
-macro_rules! define_entries {
-    () => {
-        type Id = C::NodeId;
-        type Node = C::Node;
-        type Command = C::D;
-        type Membership = Membership<C::NodeId, C::Node>;
-        type Entry = C::Entry;
-        type Data = C::D;
-
-        fn data_coder(commands: $crate::internal::Coder<C::D>) -> $crate::internal::Coder<C::D> {
-            commands
-        }
-
-        fn entry_id(entry: &C::Entry) -> Cow<'_, Self::LogId> {
-            Cow::Borrowed(&entry.log_id)
-        }
-
-        fn content(entry: &C::Entry) -> Content<&C::D, Self::Membership> {
-            match &entry.payload {
-                EntryPayload::Blank => Content::Blank,
-                EntryPayload::Normal(command) => Content::Command(command),
-                EntryPayload::Membership(membership) => Content::Membership(membership.clone()),
-            }
-        }
-
-        fn entry(
-            log_id: Self::LogId,
-            content: Content<C::D, Self::Membership>,
-        ) -> Option<C::Entry> {
-            let payload = match content {
-                Content::Blank => EntryPayload::Blank,
-                Content::Command(command) => EntryPayload::Normal(command),
-                Content::Membership(membership) => EntryPayload::Membership(membership),
-            };
-            Some(Entry { log_id, payload })
-        }
-
-        fn voters(membership: &Self::Membership) -> &[BTreeSet<C::NodeId>] {
-            membership.get_joint_config()
-        }
-
-        fn nodes(membership: &Self::Membership) -> impl Iterator<Item = (&C::NodeId, &C::Node)> {
-            membership.nodes()
         }
     };
 }

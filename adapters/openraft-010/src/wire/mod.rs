@@ -3,13 +3,17 @@
 #[cfg(test)]
 mod tests;
 
-use crate::{RaftTypes, release};
+use crate::RaftTypes;
+use crate::own::Members;
 use openraft::entry::RaftEntry;
 use openraft::errors::{NetworkError, RPCError, Timeout, Unreachable};
-use openraft::raft::{AppendEntriesRequest, TransferLeaderError, TransferLeaderResponse};
+use openraft::raft::{
+    AppendEntriesRequest, AppendError, AppendResult, ConflictHint, TransferLeaderError,
+    TransferLeaderResponse,
+};
 use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf};
 use openraft::{RPCTypes, StoredMembership};
-use raftwire_openraft_core::internal::{Append, Fault, Meta, Received, Refusal};
+use raftwire_openraft_core::internal::{Append, Fault, Meta, Outcome, Received, Refusal};
 use std::marker::PhantomData;
 
 /// A marker that connects the type configuration `C` to the shared core of the adapters.
@@ -29,6 +33,28 @@ pub(crate) fn append<C: RaftTypes>(request: &AppendEntriesRequest<C>) -> Append<
 pub(crate) fn append_request<C: RaftTypes>(append: Received<Ten<C>>) -> AppendEntriesRequest<C> {
     let Received { vote, prev, entries, commit } = append;
     AppendEntriesRequest { vote, prev_log_id: prev, entries, leader_commit: commit }
+}
+
+pub(crate) fn outcome<C: RaftTypes>(result: AppendResult<C>) -> Outcome<Ten<C>> {
+    match result {
+        Ok(last) => Outcome::Accepted(last),
+        Err(AppendError::Conflict { log_id, hint: None }) => Outcome::Conflict(log_id),
+        Err(AppendError::Conflict { log_id, hint: Some(hint) }) => {
+            Outcome::Hinted(log_id, hint.log_ids)
+        }
+        Err(AppendError::HigherVote(vote)) => Outcome::HigherVote(vote),
+    }
+}
+
+pub(crate) fn append_result<C: RaftTypes>(outcome: Outcome<Ten<C>>) -> AppendResult<C> {
+    match outcome {
+        Outcome::Accepted(last) => Ok(last),
+        Outcome::Conflict(log_id) => Err(AppendError::Conflict { log_id, hint: None }),
+        Outcome::Hinted(log_id, samples) => {
+            Err(AppendError::Conflict { log_id, hint: Some(ConflictHint::new(samples)) })
+        }
+        Outcome::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
+    }
 }
 
 pub(crate) fn refusal<C: RaftTypes>(
@@ -58,14 +84,13 @@ pub(crate) fn meta<C: RaftTypes>(meta: SnapshotMetaOf<C>) -> Meta<Ten<C>> {
     Meta {
         last: meta.last_log_id,
         membership_id: meta.last_membership.log_id().clone(),
-        membership: release::members::<C>(&meta.last_membership),
+        membership: Members::new(meta.last_membership.membership().clone()),
         id: String::new(),
     }
 }
 
 pub(crate) fn snapshot_meta<C: RaftTypes>(meta: Meta<Ten<C>>) -> SnapshotMetaOf<C> {
-    let last_membership =
-        StoredMembership::new(meta.membership_id, release::membership::<C>(meta.membership));
+    let last_membership = StoredMembership::new(meta.membership_id, meta.membership.membership);
     openraft::SnapshotMeta { last_log_id: meta.last, last_membership }
 }
 

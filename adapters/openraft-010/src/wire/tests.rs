@@ -1,5 +1,4 @@
 use super::*;
-use crate::release::{append_result, outcome};
 use crate::{Payload, Raw};
 use bytes::{Buf, Bytes};
 use openraft::impls::leader_id_adv::LeaderId;
@@ -10,7 +9,7 @@ use raftwire::buf::WriteQueue;
 use raftwire::codec::{CodecConfig, FrameKind, groups};
 use raftwire::raftpb::{Dialect, Message, MessageType, Wire};
 use raftwire::{GroupId, MemberId};
-use raftwire_openraft_core::internal::{Ballot, Codec, Coder, Outcome};
+use raftwire_openraft_core::internal::{Ballot, Codec, Coder};
 use std::assert_matches;
 use std::collections::BTreeMap;
 
@@ -202,9 +201,8 @@ fn a_hint_and_the_vote_of_a_transfer_have_the_expected_bytes() {
     let leader = Vote::new_committed(3, 2);
     for (from, bytes) in [(None, "0a0408041001"), (Some(&leader), "0a04080410011a06080310021801")] {
         let sent = codec().vote_request(MessageType::VOTE, &Vote::new(4, 1), None, from).unwrap();
-        let read = release::read_vote_request(&codec(), MemberId(1), &carried(&sent)).unwrap();
-        assert_eq!(read.leadership_transfer_from.as_ref(), from);
-        assert_eq!(hex(&release::vote_request(&codec(), MessageType::VOTE, read).unwrap()), bytes);
+        assert_eq!(hex(&sent), bytes);
+        assert_eq!(codec().read_transfer_vote(&carried(&sent)).unwrap().as_ref(), from);
     }
 }
 

@@ -39,17 +39,11 @@ pub struct Flight<R: Release> {
 }
 
 /// A request that was sent.
-#[derive(Debug)]
-pub struct Sent<R: Release> {
-    pub prev: Option<R::LogId>,
-    pub last: Option<R::LogId>,
-    /// Whether openraft has since made a request without entries, which ends with the same log id.
-    pub is_repeated: bool,
+struct Sent<R: Release> {
+    prev: Option<R::LogId>,
+    last: Option<R::LogId>,
     bytes: usize,
 }
-
-/// An outcome, and the last request that it covers.
-pub type Answered<R> = (Outcome<R>, Sent<R>);
 
 impl<R: Release> Flight<R> {
     /// `timeout` is the least time that the node gets for an answer.
@@ -84,9 +78,9 @@ impl<R: Release> Flight<R> {
         self.unanswered.len() < REQUESTS_MAX && self.bytes < self.window_bytes
     }
 
-    /// Returns the newest request that is not answered.
-    pub fn newest(&mut self) -> Option<&mut Sent<R>> {
-        self.unanswered.back_mut()
+    /// Returns the last entry of the newest request that is not answered, if that request has entries.
+    pub fn newest_entry(&self) -> Option<&R::LogId> {
+        self.unanswered.back().filter(|it| it.prev != it.last)?.last.as_ref()
     }
 
     /// Sends one message with the first entries of `append`, and returns their number. It may be 0.
@@ -125,7 +119,7 @@ impl<R: Release> Flight<R> {
         }
         let last = entries[..count].last().map(|entry| R::entry_id(entry).into_owned());
         let last = last.or_else(|| prev.clone());
-        self.unanswered.push_back(Sent { prev, last, is_repeated: false, bytes });
+        self.unanswered.push_back(Sent { prev, last, bytes });
         self.bytes += bytes;
         self.entry_bytes = bytes.checked_div(count).unwrap_or(self.entry_bytes);
         Ok(Some(count))
@@ -136,7 +130,7 @@ impl<R: Release> Flight<R> {
         &mut self,
         target: &Target<R>,
         cx: &mut Context<'_>,
-    ) -> Poll<Result<Answered<R>, Fault<R::Id>>> {
+    ) -> Poll<Result<Outcome<R>, Fault<R::Id>>> {
         let Poll::Ready(answer) = self.call.poll_answer(cx) else {
             self.reminder.iter_mut().for_each(|it| it.poll(target, cx));
             let waited = ready!(self.deadline.poll(target, self.bytes, cx));
@@ -149,24 +143,24 @@ impl<R: Release> Flight<R> {
         let (count, outcome) = answer.inspect_err(|fault| target.warn(fault))?;
         self.deadline.answered(target);
         target.is_matched.store(matches!(outcome, Outcome::Accepted(_)), Relaxed);
-        let sent = self.remove(count, &outcome).ok_or_else(|| target.broken("a message was lost"));
-        Poll::Ready(sent.map(|sent| (outcome, sent)))
+        self.remove(count, &outcome).ok_or_else(|| target.broken("a message was lost"))?;
+        Poll::Ready(Ok(outcome))
     }
 
     /// Removes the next `count` requests. Returns `None` if `outcome` does not fit the last one, because a message was lost.
-    fn remove(&mut self, count: u64, outcome: &Outcome<R>) -> Option<Sent<R>> {
+    fn remove(&mut self, count: u64, outcome: &Outcome<R>) -> Option<()> {
         let position = usize::try_from(count).ok()?.checked_sub(1)?;
         self.unanswered.get(position).filter(|request| match outcome {
             Outcome::Accepted(last) => *last == request.last,
             Outcome::Conflict(id) | Outcome::Hinted(id, _) => Some(id) == request.prev.as_ref(),
             Outcome::HigherVote(_) => true,
         })?;
-        let bytes: usize = self.unanswered.range(..=position).map(|it| it.bytes).sum();
+        let bytes: usize = self.unanswered.drain(..=position).map(|it| it.bytes).sum();
         self.bytes -= bytes;
         self.window_bytes = (self.window_bytes + bytes).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX);
         self.is_confirmed = true;
         self.deadline.renew();
-        self.unanswered.drain(..=position).next_back()
+        Some(())
     }
 }
 

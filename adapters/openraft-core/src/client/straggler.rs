@@ -4,6 +4,7 @@
 
 use super::flight::Flight;
 use super::target::Target;
+use crate::mutex::lock;
 use crate::wire::append::{Append, next_index};
 use crate::wire::release::Release;
 use raftwire::transport::internal::Deferral;
@@ -18,7 +19,7 @@ impl<R: Release> Target<R> {
     /// Records a request of openraft. Returns false if another follower already has a request with later entries.
     pub fn record_append(&self, now: Instant, append: &Append<'_, R>) -> bool {
         let last = next_index::<R>(append.prev).saturating_add(append.entries.len() as u64);
-        let mut commits = self.link.commits();
+        let mut commits = lock(&self.link.commits);
         commits.record(now, last, next_index::<R>(append.commit));
         last >= commits.newest
     }
@@ -35,7 +36,7 @@ impl Straggler {
         sent: Option<&R::LogId>,
     ) -> bool {
         let (link, sent) = (&target.link, next_index::<R>(sent));
-        let commits = *link.commits();
+        let commits = *lock(&link.commits);
         (commits.committed >= sent && commits.newest > sent && link.may_defer.load(Relaxed))
             && link.host.transport.may_defer(target.member)
             && self.0.begin(Instant::now(), &commits, flight.entry_bytes)
@@ -43,6 +44,6 @@ impl Straggler {
 
     /// Waits until the deferral has ended.
     pub fn poll<R: Release>(&mut self, target: &Target<R>, cx: &mut Context<'_>) -> Poll<()> {
-        self.0.poll(|| *target.link.commits(), cx)
+        self.0.poll(|| *lock(&target.link.commits), cx)
     }
 }

@@ -5,6 +5,7 @@
 use super::target::{Fault, Target};
 use crate::group::link::Link;
 use crate::host::groups::BoxFuture;
+use crate::mutex::lock;
 use crate::wire::release::Release;
 use std::fmt;
 use std::time::Duration;
@@ -84,7 +85,7 @@ struct Asking<'a, R: Release> {
 
 impl<R: Release> Drop for Asking<'_, R> {
     fn drop(&mut self) {
-        self.link.leaders().asked(&self.vote, self.is_answered);
+        lock(&self.link.leaders).asked(&self.vote, self.is_answered);
     }
 }
 

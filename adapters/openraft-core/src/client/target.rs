@@ -6,6 +6,7 @@ use crate::group::places::Places;
 use crate::group::replica::Route;
 use crate::group::throttle::Throttle;
 use crate::host::calls::{Call, Kind};
+use crate::mutex::lock;
 use crate::wire::id::{from_number, member_id};
 use crate::wire::release::Release;
 use crate::wire::{self, Ballot, Codec};
@@ -54,7 +55,7 @@ pub struct Target<R: Release> {
 
 impl<R: Release> Target<R> {
     pub fn new(link: Arc<Link<R>>, id: R::Id, node: &R::Node) -> Self {
-        link.recent().restart();
+        lock(&link.recent).restart();
         // openraft may pass the node of an earlier membership.
         let is_newer = !link.is_served.load(Relaxed);
         let Route { host: member, inbox } = link.learn_node(&id, node, is_newer);
@@ -74,10 +75,6 @@ impl<R: Release> Target<R> {
 
     pub const fn route(&self) -> Route {
         Route { host: self.member, inbox: self.inbox }
-    }
-
-    pub fn open(&self) -> Call {
-        self.link.calls.open(self.member, Kind::Request)
     }
 
     /// Returns [`Fault::Broken`] only if the queue is full.
@@ -141,7 +138,7 @@ impl<R: Release> Target<R> {
         within: Duration,
     ) -> Result<Ballot<R>, Fault<R::Id>> {
         let answer = self.call(request, within, Codec::read_vote_answer).await;
-        vote.inspect(|vote| self.link.leaders().asked(vote, answer.is_ok()));
+        vote.inspect(|vote| lock(&self.link.leaders).asked(vote, answer.is_ok()));
         answer
     }
 
@@ -153,7 +150,7 @@ impl<R: Release> Target<R> {
         within: Duration,
         read: impl FnOnce(&Codec<R>, &Message) -> Result<T, BoxError>,
     ) -> Result<T, Fault<R::Id>> {
-        let call = self.open();
+        let call = self.link.calls.open(self.member, Kind::Request);
         self.send(&call, request.map_err(|error| self.unreachable(error))?)?;
         let answer = call.answer(alarm, Instant::now().checked_add(within)).await;
         self.read_answer(answer.ok_or_else(|| self.timed_out(within))?, read)
@@ -176,7 +173,7 @@ impl<R: Release> Target<R> {
     /// Keeps a fault for the errors of the forwarder, and returns its text.
     fn record(&self, reason: impl Display) -> String {
         let text = format!("node {}: {reason}", self.node);
-        *self.link.last_fault() = Some((Instant::now(), text.clone()));
+        *lock(&self.link.last_fault) = Some((Instant::now(), text.clone()));
         text
     }
 

@@ -3,8 +3,9 @@
 //! Each command is a slice of such a buffer. The buffer is free again when all its slices are dropped, on any thread.
 
 use super::{BoxError, Coder, RoundTrip};
+use crate::mutex::lock;
 use bytes::{Bytes, BytesMut};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 /// The maximum total capacity of the pool, including buffers in use.
 /// If an append does not fit a pooled buffer, it allocates up to about twice its own size.
@@ -46,14 +47,14 @@ impl Spares {
 
     /// Takes the most recently used free buffer. Its capacity still counts against the pool's limit.
     fn take(&self) -> Option<(BytesMut, usize)> {
-        let buffers = &mut self.lock().buffers;
+        let buffers = &mut lock(&self.0).buffers;
         let free = buffers.iter_mut().rposition(|(rest, capacity)| rest.try_reclaim(*capacity))?;
         Some(buffers.remove(free))
     }
 
     /// Keeps a buffer for the next append, if the limits allow it. If `written` bytes did not fit, a larger buffer replaces it.
     fn give_back(&self, rest: BytesMut, capacity: usize, written: usize) {
-        let kept = &mut *self.lock();
+        let kept = &mut *lock(&self.0);
         kept.bytes -= capacity;
         let (needed, room) = (written.max(BUFFER_BYTES_MIN), KEPT_BYTES_MAX - kept.bytes);
         if needed > room || kept.buffers.len() == KEPT_BUFFERS_MAX {
@@ -67,10 +68,6 @@ impl Spares {
         };
         kept.bytes += capacity;
         kept.buffers.push((buffer, capacity));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Kept> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -146,7 +143,7 @@ impl<T> Drop for CommandEncoder<'_, T> {
             Some(rest) => {
                 self.spares.give_back(rest, self.capacity, self.written + self.scratch_bytes)
             }
-            None if self.capacity > 0 => self.spares.lock().bytes -= self.capacity,
+            None if self.capacity > 0 => lock(&self.spares.0).bytes -= self.capacity,
             None => {}
         }
     }
@@ -179,12 +176,12 @@ mod tests {
         for length in [1, 300, 4096, 65_536, KEPT_BYTES_MAX / 16] {
             let (spares, values) = (Spares::new(), vec![Bytes::from(vec![7; length]); 16]);
             encode(&spares, &values).unwrap();
-            let start = spares.lock().buffers[0].0.as_ptr() as usize;
+            let start = lock(&spares.0).buffers[0].0.as_ptr() as usize;
             for _ in 0..3 {
                 let encoded = encode(&spares, &values).unwrap();
                 let offsets = encoded.iter().map(|bytes| bytes.as_ptr() as usize - start);
                 assert!(offsets.eq((0..16).map(|at| at * length)));
-                assert_eq!(spares.lock().buffers.len(), 1);
+                assert_eq!(lock(&spares.0).buffers.len(), 1);
             }
         }
     }
@@ -212,7 +209,7 @@ mod tests {
                 held.extend(encode(&spares, &values).map(|encoded| (encoded, values)));
                 held.retain(|_| random.u64(..=5 * seed) > 0);
                 assert!(held.iter().all(|(encoded, values)| encoded == values), "seed {seed}");
-                let Kept { buffers, bytes } = &*spares.lock();
+                let Kept { buffers, bytes } = &*lock(&spares.0);
                 assert_eq!(*bytes, buffers.iter().map(|it| it.1).sum::<usize>(), "seed {seed}");
                 assert!(*bytes <= KEPT_BYTES_MAX && buffers.len() <= KEPT_BUFFERS_MAX);
             }
@@ -220,7 +217,7 @@ mod tests {
             while let Some((buffer, capacity)) = spares.take() {
                 assert_eq!(buffer.capacity(), capacity, "seed {seed}");
             }
-            assert!(spares.lock().buffers.is_empty(), "seed {seed}: a buffer never became free");
+            assert!(lock(&spares.0).buffers.is_empty(), "seed {seed}: a buffer never became free");
         }
     }
 }

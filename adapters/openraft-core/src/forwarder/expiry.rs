@@ -1,7 +1,8 @@
 //! The error of a request whose time has run out, with the likely cause.
 
-use super::{Forwarder, TIMEOUT, lock};
+use super::{Forwarder, TIMEOUT};
 use crate::error::{Error, ErrorKind};
+use crate::mutex::lock;
 use crate::wire::release::Release;
 use raftwire::error::Fault;
 use std::fmt::Display;
@@ -32,7 +33,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
         if let Some(refusal) = self.refusal_of_quorum() {
             return (ErrorKind::Refused, format!(". Wrong settings prevent a quorum: {refusal}"));
         }
-        let last = self.shared.link.last_fault();
+        let last = lock(&self.shared.link.last_fault);
         let recent = last.as_ref().filter(|(time, _)| time.elapsed() <= self.timeout.max(TIMEOUT));
         let cause = recent.map(|(_, text)| format!(". The last error was from {text}"));
         (ErrorKind::Timeout, cause.unwrap_or_default())

@@ -5,8 +5,9 @@
 //! *stored* the last pack, without waiting for its commit. So no command reaches the disk later than it would without packing.
 
 use super::line::{Checked, Command, Target};
-use super::{Local, NotWritten, Shared, Written, catch_panic, detach, lock};
+use super::{Local, NotWritten, Shared, Written, catch_panic, detach};
 use crate::format::SPARES;
+use crate::mutex::lock;
 use crate::wire::forwarded::Answer;
 use crate::wire::one_line;
 use crate::wire::release::Release;

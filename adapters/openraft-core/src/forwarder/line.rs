@@ -7,8 +7,9 @@
 //! A write that a later one may have overtaken is not sent again. It fails, and its caller learns that it is in no log.
 
 use super::intake::{Owner, Request};
-use super::{Failure, Local, NotWritten, PAUSE_MAX, PAUSE_MIN, Shared, Written, lock};
+use super::{Failure, Local, NotWritten, PAUSE_MAX, PAUSE_MIN, Shared, Written};
 use crate::error::{Error, ErrorKind};
+use crate::mutex::lock;
 use crate::wire::forwarded::WRITE;
 use crate::wire::release::Release;
 use bytes::Bytes;

@@ -19,6 +19,7 @@ use crate::format::{BoxError, Coder};
 use crate::group::link::Link;
 use crate::group::replica::Route;
 use crate::host::groups::{BoxFuture, Forwarded};
+use crate::mutex::lock;
 use crate::wire::forwarded::{Answer, READ, ReadMark};
 use crate::wire::id::member;
 use crate::wire::release::Release;
@@ -32,7 +33,7 @@ use std::fmt;
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::unconstrained;
@@ -174,7 +175,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
         });
         host.runtime.spawn(line::run(Arc::downgrade(&shared), local.clone(), woken));
         host.runtime.spawn(intake::run(Arc::downgrade(&shared), local, requests));
-        if let Some(group) = host.groups.all().get_mut(group) {
+        if let Some(group) = lock(&host.groups.all).get_mut(group) {
             group.forwarded = Some(shared.clone());
         }
         Self { shared, timeout: TIMEOUT }
@@ -345,7 +346,7 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
     fn answers_for(&self, node: &R::Id) -> bool {
         let Link { host, group, calls, .. } = &*self.link;
         member(node) == self.link.own()
-            && host.groups.all().get(group).is_some_and(|it| Arc::ptr_eq(&it.calls, calls))
+            && lock(&host.groups.all).get(group).is_some_and(|it| Arc::ptr_eq(&it.calls, calls))
     }
 
     fn may_be_old(&self, member: MemberId) -> bool {
@@ -434,10 +435,6 @@ fn detach<T>(bytes: Bytes, coder: &Coder<T>) -> Bytes {
 /// Turns a panic in the application's format or packing into an error, so that it fails no other write.
 fn catch_panic<T>(run: impl FnOnce() -> Result<T, BoxError>) -> Result<T, BoxError> {
     catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|_| Err("the format has panicked".into()))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl<R: Release, T> Clone for Forwarder<R, T> {

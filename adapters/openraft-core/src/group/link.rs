@@ -8,6 +8,7 @@ use crate::format::BoxError;
 use crate::host::Host;
 use crate::host::calls::{Calls, Kind};
 use crate::host::groups::Group;
+use crate::mutex::lock;
 use crate::wire::append::{Append, Encoded, Outcome, Received, Unsendable, next_index};
 use crate::wire::recent::Recent;
 use crate::wire::release::Release;
@@ -19,7 +20,7 @@ use raftwire::{GroupId, MemberId};
 use std::fmt;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
 use tokio::time::Instant;
@@ -55,8 +56,8 @@ pub struct Link<R: Release> {
     pub(crate) is_served: AtomicBool,
     /// Whether the log keeps enough entries for a straggler.
     pub(crate) may_defer: AtomicBool,
-    commits: Mutex<Commits>,
-    leaders: Mutex<Leaders<R>>,
+    pub(crate) commits: Mutex<Commits>,
+    pub(crate) leaders: Mutex<Leaders<R>>,
     /// True if an answer to the leader was lost, and this node has not reported the loss yet.
     has_lost_answers: AtomicBool,
     /// This node's answer to the last snapshot. The node sends it again if the transport loses answers to the snapshot's sender.
@@ -68,7 +69,8 @@ pub struct Link<R: Release> {
     /// The last leader that raft has accepted.
     leader: AtomicU64,
     new_leader: Notify,
-    last_fault: Mutex<Option<(Instant, String)>>,
+    /// When and why this node last failed to reach another one, or to read its request. openraft only logs that.
+    pub(crate) last_fault: Mutex<Option<(Instant, String)>>,
     refusals: Throttle,
 }
 
@@ -99,7 +101,7 @@ impl<R: Release> Link<R> {
         });
         host.close_inbox(group);
         let calls = link.calls.clone();
-        host.groups.all().insert(group, Group { calls, inbox: group, forwarded: None });
+        lock(&host.groups.all).insert(group, Group { calls, inbox: group, forwarded: None });
         // This ends the snapshots that arrive for the earlier network.
         host.router.remove(group);
         host.router.insert(group, Arc::new(Idle::until_served(link.clone())));
@@ -118,18 +120,6 @@ impl<R: Release> Link<R> {
         self.may_defer.store(count >= KEPT_ENTRIES_MIN, Relaxed);
     }
 
-    pub(crate) fn commits(&self) -> MutexGuard<'_, Commits> {
-        self.commits.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(crate) fn leaders(&self) -> MutexGuard<'_, Leaders<R>> {
-        self.leaders.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(crate) fn recent(&self) -> MutexGuard<'_, Recent<R>> {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Encodes an append or a heartbeat for one follower.
     ///
     /// An entry that cannot be sent would stop all commits for good. So this leader then sends nothing more in its term.
@@ -140,9 +130,8 @@ impl<R: Release> Link<R> {
         append: Append<'_, R>,
     ) -> Result<Encoded, BoxError> {
         let (term, committed) = (R::split_vote(append.vote).0.term, next_index::<R>(append.commit));
-        let unsendable = || self.unsendable.lock().unwrap_or_else(PoisonError::into_inner);
         {
-            let mut known = unsendable();
+            let mut known = lock(&self.unsendable);
             known.take_if(|(led, _, entry)| *led != term || entry.index < committed);
             if let Some((.., entry)) = known.as_ref().filter(|it| it.1 <= Instant::now()) {
                 return Err(entry.clone().into());
@@ -152,7 +141,7 @@ impl<R: Release> Link<R> {
             let entry = error.downcast_ref::<Unsendable>().filter(|it| it.index >= committed);
             let Some(entry) = entry else { return };
             let grace = if entry.term == term { Duration::ZERO } else { COMMIT_KNOWN_WITHIN };
-            let (mut known, from) = (unsendable(), Instant::now() + grace);
+            let (mut known, from) = (lock(&self.unsendable), Instant::now() + grace);
             if known.as_ref().is_none_or(|it| from < it.1) {
                 *known = Some((term, from, entry.clone()));
             }
@@ -168,7 +157,7 @@ impl<R: Release> Link<R> {
         let last = append.entries.last().filter(|_| !R::data_coder(self.codec.commands).is_bytes);
         let is_single = append.entries.len() == 1;
         // The lock is held during encoding, so that the task for a second follower waits and then reuses the result.
-        let recent = last.map(|last| (self.recent(), last));
+        let recent = last.map(|last| (lock(&self.recent), last));
         let is_checked =
             is_single && recent.as_ref().is_some_and(|(it, last)| it.has_checked(last));
         let mut recent = recent.and_then(|(it, last)| it.concerns(last).then_some(it));
@@ -179,7 +168,7 @@ impl<R: Release> Link<R> {
             self.host.runtime.spawn(async move {
                 tokio::time::sleep(KEPT_FOR).await;
                 if let Some(link) = link.upgrade() {
-                    link.recent().expire();
+                    lock(&link.recent).expire();
                 }
             });
         }
@@ -198,7 +187,7 @@ impl<R: Release> Link<R> {
         let append = append.map_err(|error| Box::new(wire::failure(self.refuse(peer, &error))))?;
         // Record the commit index before raft takes the entries. Else the host would learn the addresses of an old
         // membership among them. `committed` ignores the claim of a deposed leader.
-        let mut leaders = self.leaders();
+        let mut leaders = lock(&self.leaders);
         leaders.record(&append.vote, committed, caller, is_heartbeat);
         if leaders.spares(&append.vote) {
             return Err(Box::new(wire::failure("it stands for election, and gets no answers")));
@@ -213,7 +202,7 @@ impl<R: Release> Link<R> {
         let read = |sender| self.codec.read_append(sender, message.clone());
         matches!(message.message_type, MessageType::APP | MessageType::HEARTBEAT)
             && (self.sender(peer, message).and_then(read))
-                .is_ok_and(|append| self.leaders().is_later(&append.vote))
+                .is_ok_and(|append| lock(&self.leaders).is_later(&append.vote))
     }
 
     pub fn read_vote_request(
@@ -246,7 +235,7 @@ impl<R: Release> Link<R> {
                 "refused a request of a leader: if that node is newer, upgrade this one"
             );
         }
-        *self.last_fault() = Some((Instant::now(), format!("this node: {reason}")));
+        *lock(&self.last_fault) = Some((Instant::now(), format!("this node: {reason}")));
         wire::not_valid(reason)
     }
 
@@ -274,14 +263,10 @@ impl<R: Release> Link<R> {
         let link = self.clone();
         reader.wait_for(self.host.runtime.spawn(async move {
             let answer = installation.await?;
-            *link.snapshot_answer() = Some((caller, answer.clone()));
+            *lock(&link.snapshot_answer) = Some((caller, answer.clone()));
             link.answer(caller, answer);
             io::Result::Ok(())
         }));
-    }
-
-    fn snapshot_answer(&self) -> MutexGuard<'_, Option<(Caller, Message)>> {
-        self.snapshot_answer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns a place for a request, or answers that there are too many.
@@ -312,12 +297,12 @@ impl<R: Release> Link<R> {
     #[cold]
     fn lose_answer(&self, peer: MemberId) {
         // The lost answer may have been for a snapshot. The leader would then wait for seconds, and send the whole snapshot again.
-        let repeated = self.snapshot_answer().take_if(|(caller, _)| caller.peer == peer);
+        let repeated = lock(&self.snapshot_answer).take_if(|(caller, _)| caller.peer == peer);
         if let Some((Caller { number, .. }, answer)) = repeated {
             let _ =
                 self.host.transport.send_in(self.group, peer, &Message { to: number, ..answer });
         }
-        if self.leaders().calls_of(peer).next().is_none() {
+        if lock(&self.leaders).calls_of(peer).next().is_none() {
             return;
         }
         match self.has_stream_to(peer) {
@@ -340,7 +325,7 @@ impl<R: Release> Link<R> {
     /// Makes the latest append and heartbeat of the leader fail. Otherwise the leader would wait seconds for the lost answers.
     #[cold]
     fn report_lost_answers(&self, leader: MemberId) {
-        let calls = Vec::from_iter(self.leaders().calls_of(leader));
+        let calls = Vec::from_iter(lock(&self.leaders).calls_of(leader));
         let send = |to| {
             let notice = Message { to, ..wire::lost_answers() };
             self.host.transport.send_in(self.group, leader, &notice)
@@ -370,12 +355,7 @@ impl<R: Release> Link<R> {
     ///
     /// `vote` is that of this node's raft. Once raft has a later leader, the commit index of an earlier one does not count.
     pub fn committed(&self, vote: &R::Vote) -> u64 {
-        self.leaders().committed(vote)
-    }
-
-    /// Returns when and why this node last failed to reach another one, or to read its request. openraft only logs that.
-    pub(crate) fn last_fault(&self) -> MutexGuard<'_, Option<(Instant, String)>> {
-        self.last_fault.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.leaders).committed(vote)
     }
 
     pub fn event(&self, event: &Event<'_>) {

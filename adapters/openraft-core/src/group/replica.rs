@@ -6,6 +6,7 @@
 use super::link::{Idle, Link};
 use crate::format::BoxError;
 use crate::host::directory::Lifts;
+use crate::mutex::lock;
 use crate::wire::id::{member, member_id, member_of};
 use crate::wire::release::Release;
 use raftwire::raftpb::Message;
@@ -13,7 +14,7 @@ use raftwire::{GroupId, MemberId};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 type HostOf<R> = dyn Fn(&<R as Release>::Id, &<R as Release>::Node) -> MemberId + Send + Sync;
 
@@ -48,10 +49,10 @@ impl<R: Release> Link<R> {
         let replica = Replica { own: member(id), inbox, host_of, routes: Mutex::default() };
         let is_set = !self.is_served.load(Relaxed) && self.replica.set(replica).is_ok();
         assert!(is_set, "call with_replica only once, and before Raft::new");
-        if let Some(group) = host.groups.all().get_mut(group) {
+        if let Some(group) = lock(&host.groups.all).get_mut(group) {
             group.inbox = inbox;
         }
-        host.groups.inboxes().insert(inbox, *group);
+        lock(&host.groups.inboxes).insert(inbox, *group);
         host.router.insert(inbox, Arc::new(Idle::until_served(self.clone())));
         let refusal = "its group has replicas: call Network::with_replica on all nodes";
         host.router.insert(*group, Arc::new(Idle { link: self.clone(), refusal }));
@@ -64,12 +65,11 @@ impl<R: Release> Link<R> {
 
     /// Takes a current membership, and the id of its entry.
     pub fn learn(&self, membership: &R::Membership, log_id: Option<R::LogId>) {
-        self.recent().followers = R::nodes(membership).count().saturating_sub(1);
+        lock(&self.recent).followers = R::nodes(membership).count().saturating_sub(1);
         let routes: BTreeMap<_, _> = R::nodes(membership)
             .map(|(id, node)| (id.clone(), self.learn_node(id, node, true)))
             .collect();
-        let last =
-            self.membership.lock().unwrap_or_else(PoisonError::into_inner).replace(log_id.clone());
+        let last = lock(&self.membership).replace(log_id.clone());
         let lifts = match R::voters(membership) {
             _ if last.is_none_or(|last| last == log_id) => Lifts::None,
             [_] => Lifts::All,
@@ -80,7 +80,7 @@ impl<R: Release> Link<R> {
         let voters = || routes.iter().filter(|(id, _)| is_voter(id));
         let voting: Vec<_> = voters().map(|(_, route)| route.host).collect();
         self.host.directory.follow(self.group, &hosts, &voting, lifts);
-        *self.voters.lock().unwrap_or_else(PoisonError::into_inner) = voting;
+        *lock(&self.voters) = voting;
         // A voter that has restarted dials the others, so that its leader finds it before the election timeout.
         // If there are many, the transport keeps connections only with those that need them.
         if voters().any(|(id, _)| member(id) == self.own()) {
@@ -90,7 +90,7 @@ impl<R: Release> Link<R> {
             }
         }
         if let Some(replica) = self.replica.get() {
-            *replica.routes() = routes;
+            *lock(&replica.routes) = routes;
         }
     }
 
@@ -103,7 +103,7 @@ impl<R: Release> Link<R> {
         };
         let route = Route { host: (replica.host_of)(id, node), inbox: inbox(*group, id) };
         host.directory.learn(*group, &number(route.host), &address, is_newer);
-        host.groups.inboxes().insert(route.inbox, *group);
+        lock(&host.groups.inboxes).insert(route.inbox, *group);
         route
     }
 
@@ -129,7 +129,7 @@ impl<R: Release> Link<R> {
         }
         // A node that lags behind may lack the leader in its membership. A wrong host would refuse the call.
         let followed = || Some(Route { host: self.followed()?, inbox: inbox(*group, id) });
-        let route = replica.routes().get(id).copied().or_else(followed);
+        let route = lock(&replica.routes).get(id).copied().or_else(followed);
         let route = route.ok_or("no membership names its host")?;
         host.directory.reach(&number(route.host))?;
         Ok(route)
@@ -153,12 +153,6 @@ impl<R: Release> Link<R> {
             (Some(replica), sender) if sender != replica.own => Ok(sender),
             _ => Err(format!("member {peer} speaks for this replica: give each its own id").into()),
         }
-    }
-}
-
-impl<R: Release> Replica<R> {
-    fn routes(&self) -> MutexGuard<'_, BTreeMap<R::Id, Route>> {
-        self.routes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

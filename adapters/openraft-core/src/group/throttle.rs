@@ -1,6 +1,7 @@
 //! Limits the lines in the log for a fault that repeats.
 
-use std::sync::{Mutex, PoisonError};
+use crate::mutex::lock;
+use std::sync::Mutex;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -12,7 +13,7 @@ pub(crate) struct Throttle(Mutex<Option<Instant>>);
 
 impl Throttle {
     pub(crate) fn allows(&self) -> bool {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = lock(&self.0);
         let is_due = last.is_none_or(|last| last.elapsed() >= PERIOD);
         if is_due {
             *last = Some(Instant::now());

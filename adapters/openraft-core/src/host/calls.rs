@@ -2,12 +2,13 @@
 //!
 //! Each call has a number that is never used again. So the answer to a dropped call reaches nobody.
 
+use crate::mutex::lock;
 use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::transport::internal::Alarm;
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use tokio::time::Instant;
 
@@ -66,12 +67,8 @@ impl Calls {
         Self(Mutex::new(State { last_number, open: BTreeMap::new(), spare: Vec::new() }))
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn open(self: &Arc<Self>, peer: MemberId, kind: Kind) -> Call {
-        let mut state = self.state();
+        let mut state = lock(&self.0);
         state.last_number += 1;
         let (number, answers) = (state.last_number, state.spare.pop().unwrap_or_default());
         state.open.insert(number, Waiting { peer, kind, answers, has_failed: false, waker: None });
@@ -80,7 +77,7 @@ impl Calls {
 
     /// Passes an answer to its call, if that is still open.
     pub fn answer(&self, from: MemberId, answer: Message) {
-        let mut state = self.state();
+        let mut state = lock(&self.0);
         let waiting = state.open.get_mut(&answer.to.0).filter(|it| it.peer == from);
         let waker = waiting.and_then(|waiting| waiting.push(answer));
         drop(state);
@@ -108,8 +105,7 @@ impl Calls {
 
     /// Runs `change` on each open call to a peer, and wakes the tasks that it returns.
     fn tell(&self, peer: MemberId, change: impl FnMut(&mut Waiting) -> Option<Waker>) {
-        let wakers: Vec<_> = self
-            .state()
+        let wakers: Vec<_> = lock(&self.0)
             .open
             .values_mut()
             .filter(|it| it.peer == peer)
@@ -134,7 +130,7 @@ impl Waiting {
 impl Call {
     /// Returns the next answer, or `None` if a message to the peer was lost.
     pub(crate) fn poll_answer(&self, cx: &Context<'_>) -> Poll<Option<Message>> {
-        let mut state = self.calls.state();
+        let mut state = lock(&self.calls.0);
         let Some(waiting) = state.open.get_mut(&self.number) else { return Poll::Ready(None) };
         if waiting.answers.is_empty() && !waiting.has_failed {
             waiting.waker = Some(cx.waker().clone());
@@ -158,14 +154,14 @@ impl Call {
 
     /// Whether the call has neither failed nor got an answer that is not read.
     pub(crate) fn is_quiet(&self) -> bool {
-        let state = self.calls.state();
+        let state = lock(&self.calls.0);
         state.open.get(&self.number).is_some_and(|it| !it.has_failed && it.answers.is_empty())
     }
 }
 
 impl Drop for Call {
     fn drop(&mut self) {
-        let mut state = self.calls.state();
+        let mut state = lock(&self.calls.0);
         let Some(Waiting { mut answers, waker, .. }) = state.open.remove(&self.number) else {
             return;
         };

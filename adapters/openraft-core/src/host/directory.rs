@@ -2,13 +2,14 @@
 
 use super::names::{Name, Names};
 use crate::error::ErrorKind;
+use crate::mutex::lock;
 use crate::wire::id::{NodeId, member};
 use raftwire::raftpb::Message;
 use raftwire::transport::{PeerUrl, Transport, TransportError};
 use raftwire::{GroupId, MemberId};
 use std::any::Any;
 use std::collections::{HashMap, HashSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 /// How many addresses of one node are tried while groups disagree on it.
 const URLS_MAX: usize = 4;
@@ -128,17 +129,13 @@ impl Directory {
         Self { transport, local, has_tls, allows_both, nodes: Mutex::default(), names }
     }
 
-    fn nodes(&self) -> MutexGuard<'_, HashMap<MemberId, Known>> {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Calls `visit` with the record of a node. Fails if another node has the same member id.
     fn with<I: NodeId, T>(
         &self,
         node: &I,
         visit: impl FnOnce(MemberId, &mut Known) -> Result<T, NoRoute>,
     ) -> Result<T, NoRoute> {
-        let (mut nodes, member) = (self.nodes(), member(node));
+        let (mut nodes, member) = (lock(&self.nodes), member(node));
         let known = nodes.entry(member).or_insert_with(|| Known {
             id: Box::new(node.clone()),
             _name: self.names.add(member, node),
@@ -285,12 +282,12 @@ impl Directory {
 
     /// Returns why the address of a node cannot be used.
     pub(crate) fn fault(&self, member: MemberId) -> Option<String> {
-        self.nodes().get(&member)?.fault.clone().map(String::from)
+        lock(&self.nodes).get(&member)?.fault.clone().map(String::from)
     }
 
     /// Counts a new client of a node, or one that has ended.
     pub(crate) fn count_client(&self, member: MemberId, is_new: bool) {
-        if let Some(known) = self.nodes().get_mut(&member) {
+        if let Some(known) = lock(&self.nodes).get_mut(&member) {
             if is_new {
                 known.clients += 1;
             } else {
@@ -309,7 +306,7 @@ impl Directory {
         lifts: Lifts,
     ) {
         let (is_shared, votes) = (hosts.contains(&self.local), voters.contains(&self.local));
-        self.nodes().retain(|&member, known| {
+        lock(&self.nodes).retain(|&member, known| {
             match votes && voters.contains(&member) {
                 true => known.votes_in.insert(group),
                 false => known.votes_in.remove(&group),
@@ -350,6 +347,6 @@ impl Directory {
 
     pub(crate) fn forget(&self, group: GroupId) {
         self.follow(group, &[], &[], Lifts::None);
-        self.nodes().values_mut().for_each(|known| drop(known.named.remove(&group)));
+        lock(&self.nodes).values_mut().for_each(|known| drop(known.named.remove(&group)));
     }
 }

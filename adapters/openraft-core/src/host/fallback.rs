@@ -1,6 +1,7 @@
 //! Handles what belongs to no group of a host, so that a caller learns why its call has failed.
 
 use super::groups::{Groups, no_replica};
+use crate::mutex::lock;
 use crate::wire;
 use raftwire::raftpb::Message;
 use raftwire::transport::{
@@ -9,7 +10,7 @@ use raftwire::transport::{
 use raftwire::{GroupId, MemberId};
 use std::collections::{HashMap, HashSet};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
 
 #[derive(Debug)]
@@ -27,21 +28,15 @@ impl Fallback {
         Self { transport, errors: Mutex::default(), mistaken: Mutex::default(), groups }
     }
 
-    fn errors(&self) -> MutexGuard<'_, HashMap<MemberId, String>> {
-        self.errors.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn mistaken(&self) -> MutexGuard<'_, HashSet<MemberId>> {
-        self.mistaken.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn interrupt_appends(&self, peer: MemberId) {
-        self.groups.all().values().for_each(|group| group.calls.interrupt(peer));
+        lock(&self.groups.all).values().for_each(|group| group.calls.interrupt(peer));
     }
 
     /// Returns `what` has happened, with the last error of the connection to `peer`.
     pub(crate) fn explain(&self, peer: MemberId, what: &str) -> String {
-        self.errors().get(&peer).map_or_else(|| what.to_owned(), |error| format!("{what}: {error}"))
+        lock(&self.errors)
+            .get(&peer)
+            .map_or_else(|| what.to_owned(), |error| format!("{what}: {error}"))
     }
 }
 
@@ -57,8 +52,10 @@ impl MessageHandler<Message> for Fallback {
             return;
         }
         // Only the failure above is sent in the inbox of a replica.
-        let Some(group) = self.groups.inboxes().get(&group).copied() else { return };
-        let Some(calls) = self.groups.all().get(&group).map(|it| it.calls.clone()) else { return };
+        let Some(group) = lock(&self.groups.inboxes).get(&group).copied() else { return };
+        let Some(calls) = lock(&self.groups.all).get(&group).map(|it| it.calls.clone()) else {
+            return;
+        };
         calls.answer(peer, Message { to: message.to, ..wire::failure(no_replica(group)) });
     }
 
@@ -70,7 +67,7 @@ impl MessageHandler<Message> for Fallback {
         match event {
             Event::NotPosted { peer, error, .. } => {
                 let text = format!("{error}{}", self.transport.circumstances(*peer, error));
-                let mut errors = self.errors();
+                let mut errors = lock(&self.errors);
                 // Strangers come and go.
                 errors.retain(|known, _| self.transport.peer(*known).is_some());
                 errors.insert(*peer, text);
@@ -78,22 +75,22 @@ impl MessageHandler<Message> for Fallback {
             // A peer that still has a stream with an earlier process of this node answers 409. Accept any status here,
             // because only the first status of an outage is reported, and a proxy may have sent that one.
             Event::Failed { peer, error: ConnectionError::Status(..), .. } => {
-                let mut mistaken = self.mistaken();
+                let mut mistaken = lock(&self.mistaken);
                 mistaken.retain(|known| self.transport.peer(*known).is_some());
                 mistaken.insert(*peer);
             }
             Event::Opened { peer, kind, direction, .. } => {
-                self.errors().remove(peer);
+                lock(&self.errors).remove(peer);
                 // Before this stream opened, the peer sent its answers to the earlier process of this node.
                 let has_answers = (*kind, *direction) == (StreamKind::Message, Direction::Incoming);
-                if has_answers && self.mistaken().remove(peer) {
+                if has_answers && lock(&self.mistaken).remove(peer) {
                     self.interrupt_appends(*peer);
                 }
             }
             // A request to a replica carries the id of that replica's inbox as its group. The router has no handler for that id.
             Event::Lost { peer, groups, .. } => {
-                let known = |inbox| self.groups.inboxes().get(inbox).copied();
-                let calls = |group| self.groups.all().get(&group).map(|it| it.calls.clone());
+                let known = |inbox| lock(&self.groups.inboxes).get(inbox).copied();
+                let calls = |group| lock(&self.groups.all).get(&group).map(|it| it.calls.clone());
                 groups.iter().filter_map(known).filter_map(calls).for_each(|it| it.fail(*peer));
             }
             // These streams carry appends and their answers. The router passes `Ended` to no group.

@@ -1,13 +1,14 @@
 //! The groups of a host.
 
 use super::calls::Calls;
+use crate::mutex::lock;
 use bytes::Bytes;
 use raftwire::GroupId;
 use raftwire::transport::Call;
 use std::collections::HashMap;
 use std::fmt;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -29,24 +30,16 @@ pub(crate) struct Group {
 
 #[derive(Default)]
 pub(crate) struct Groups {
-    all: Mutex<HashMap<GroupId, Group>>,
-    inboxes: Mutex<HashMap<GroupId, GroupId>>,
+    pub(crate) all: Mutex<HashMap<GroupId, Group>>,
+    /// The group for the inbox of each known replica, also of those on other hosts.
+    pub(crate) inboxes: Mutex<HashMap<GroupId, GroupId>>,
 }
 
 impl Groups {
-    pub(crate) fn all(&self) -> MutexGuard<'_, HashMap<GroupId, Group>> {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Returns the group for the inbox of each known replica, also of those on other hosts.
-    pub(crate) fn inboxes(&self) -> MutexGuard<'_, HashMap<GroupId, GroupId>> {
-        self.inboxes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the forwarder of the node with this inbox, or why there is none.
     pub(crate) fn forwarded(&self, inbox: GroupId) -> Result<Arc<dyn Forwarded>, String> {
-        let group = self.inboxes().get(&inbox).copied().unwrap_or(inbox);
-        match self.all().get(&group) {
+        let group = lock(&self.inboxes).get(&inbox).copied().unwrap_or(inbox);
+        match lock(&self.all).get(&group) {
             Some(Group { inbox: other, .. }) if *other != inbox => Err(no_replica(group)),
             Some(Group { forwarded: Some(forwarded), .. }) => Ok(forwarded.clone()),
             _ => Err(format!("group {} has not called Network::forwarder", group.0)),
@@ -61,6 +54,6 @@ pub(crate) fn no_replica(group: GroupId) -> String {
 
 impl fmt::Debug for Groups {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.all().keys()).finish()
+        f.debug_set().entries(lock(&self.all).keys()).finish()
     }
 }

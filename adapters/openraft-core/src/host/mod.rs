@@ -12,6 +12,7 @@ pub(crate) mod groups;
 pub(crate) mod method;
 mod names;
 
+use crate::mutex::lock;
 use crate::wire::forwarded::{Answer, READ, WRITE};
 use config::{HostConfig, adjust};
 use directory::Directory;
@@ -191,17 +192,17 @@ impl Host {
 
     pub fn remove(&self, group: GroupId) {
         self.close_inbox(group);
-        self.groups.all().remove(&group);
+        lock(&self.groups.all).remove(&group);
         self.router.remove(group);
         self.directory.forget(group);
     }
 
     /// Ends the requests to the replica of a group, if it has one.
     pub(crate) fn close_inbox(&self, group: GroupId) {
-        let inbox = self.groups.all().get(&group).map(|it| it.inbox);
+        let inbox = lock(&self.groups.all).get(&group).map(|it| it.inbox);
         if let Some(inbox) = inbox.filter(|inbox| *inbox != group) {
             self.router.remove(inbox);
-            self.groups.inboxes().retain(|_, other| *other != group);
+            lock(&self.groups.inboxes).retain(|_, other| *other != group);
         }
     }
 
@@ -217,7 +218,7 @@ impl Host {
 
     /// Each group refers to its raft, and the raft to this host. This ends those cycles.
     fn remove_all(&self) {
-        let groups: Vec<_> = self.groups.all().keys().copied().collect();
+        let groups: Vec<_> = lock(&self.groups.all).keys().copied().collect();
         groups.into_iter().for_each(|group| self.remove(group));
         self.stopped.notify_one();
     }

@@ -1,10 +1,11 @@
 //! Turns the transport's ids back into those of the application, for logs, errors and metrics.
 
+use crate::mutex::lock;
 use crate::wire::id::{NodeId, member_id, member_of, to_number};
 use raftwire::MemberId;
 use raftwire::transport::internal::MemberNames;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// Maps members to the ids of their nodes, for ids that are not numbers.
 ///
@@ -17,13 +18,9 @@ pub(crate) struct Names(Arc<Mutex<HashMap<MemberId, String>>>);
 pub(crate) struct Name(Names, MemberId);
 
 impl Names {
-    fn texts(&self) -> MutexGuard<'_, HashMap<MemberId, String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn add(&self, member: MemberId, node: &impl NodeId) -> Option<Name> {
         let text = to_number(node).is_none().then(|| node.to_string())?;
-        self.texts().insert(member, text);
+        lock(&self.0).insert(member, text);
         Some(Name(self.clone(), member))
     }
 
@@ -31,7 +28,7 @@ impl Names {
     pub(crate) fn for_transport(&self, others: MemberNames) -> MemberNames {
         let (names, others) = (self.clone(), if others.are_own() { others } else { numbers() });
         MemberNames::new(move |member| {
-            let text = names.texts().get(&member).cloned();
+            let text = lock(&names.0).get(&member).cloned();
             text.unwrap_or_else(|| others.of(member))
         })
     }
@@ -50,6 +47,6 @@ pub(crate) fn with_own(node: String) -> MemberNames {
 
 impl Drop for Name {
     fn drop(&mut self) {
-        self.0.texts().remove(&self.1);
+        lock(&self.0.0).remove(&self.1);
     }
 }

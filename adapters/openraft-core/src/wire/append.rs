@@ -35,13 +35,13 @@ use std::borrow::Cow;
 use std::fmt;
 
 /// A request is divided after this many bytes, so that the follower works while the rest is on its way.
-pub const REQUEST_BYTES: usize = 1 << 20;
+pub(crate) const REQUEST_BYTES: usize = 1 << 20;
 
 /// How many bytes are counted for an entry in addition to its payload.
 const ENTRY_BYTES: usize = 32;
 
 /// No request has more entries.
-pub const ENTRIES_MAX: usize = REQUEST_BYTES / ENTRY_BYTES;
+const ENTRIES_MAX: usize = REQUEST_BYTES / ENTRY_BYTES;
 
 const OTHER_ENTRIES: &str = "give all nodes the same types Entry and Payload";
 
@@ -117,7 +117,7 @@ impl<R: Release> Codec<R> {
     const DATA_TYPE: EntryType =
         if R::HAS_OWN_ENTRIES { EntryType::CONF_CHANGE } else { EntryType::NORMAL };
 
-    /// Encodes entries until they have [`REQUEST_BYTES`]. `message_type` tells an append from a heartbeat.
+    /// Encodes entries until they have `REQUEST_BYTES`. `message_type` tells an append from a heartbeat.
     pub fn append(
         &self,
         message_type: MessageType,
