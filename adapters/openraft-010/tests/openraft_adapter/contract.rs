@@ -1,28 +1,21 @@
 //! The rules for a network that openraft 0.10 has added.
 
-use crate::scripted::{append, client_of, connect, log_id, within};
+use crate::node::{host, start};
+use crate::scripted::{append, begin, client_of, connect, log_id, within};
 use crate::store::{Store, Types};
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, stream};
 use openraft::errors::RPCError;
 use openraft::network::RaftNetworkV2;
 use openraft::raft::{AppendEntriesRequest, AppendError, ConflictHint, VoteRequest};
-use openraft::{Config, Entry, EntryPayload, Raft, Vote};
-use raftwire_openraft_010::{Client, ClusterId, GroupId, Host, MemoryLog};
+use openraft::{Entry, EntryPayload, Raft, Vote};
+use raftwire_openraft_010::{Client, GroupId};
 use std::assert_matches;
 
 /// Starts node 2, whose lease outlasts the test.
 async fn follower() -> (Client<Types, Bytes>, Raft<Types, Store>) {
-    let host = Host::listen(2, ClusterId(7), "127.0.0.1:0").unwrap();
-    let config = Config {
-        election_timeout_min: 600_000,
-        election_timeout_max: 601_000,
-        ..Config::default()
-    };
-    let network = host.network(GroupId(0));
-    let raft = Raft::new(2, config.into(), network.clone(), MemoryLog::new(), Store::default());
-    let raft = raft.await.unwrap();
-    network.serve(&raft);
+    let host = host(2);
+    let raft = start(2, host.network(GroupId(0)), Store::default()).await;
     (client_of(host.url()).await, raft)
 }
 
@@ -102,9 +95,7 @@ async fn a_stopped_stream_ends_although_the_follower_is_silent() {
 #[tokio::test]
 async fn a_result_does_not_wait_for_the_answer_to_a_later_notice() {
     let (mut client, mut follower) = connect().await;
-    let input = stream::iter([append(5), notice(5)]);
-    let mut results = client.stream_append(input, within(60_000)).await.unwrap();
-    assert!(results.next().now_or_never().is_none());
+    let mut results = begin(&mut client, [append(5), notice(5)]).await;
     let first = follower.requests.recv().await.unwrap();
     follower.acknowledge(&first, 1);
     assert_eq!(results.next().await, Some(Ok(Ok(Some(log_id(5))))));

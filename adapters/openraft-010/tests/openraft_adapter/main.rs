@@ -2,10 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 
-mod allocator;
-mod bounds;
-mod cluster;
 mod contract;
+mod memory;
+mod node;
 mod scripted;
 mod snapshots;
 #[path = "../../examples/openraft_kv/store.rs"]

@@ -1,12 +1,13 @@
 //! openraft's rules for timeouts and cancellation, against a follower that the test plays.
 
+use crate::node::host;
 use crate::store::{Store, Types};
 use bytes::Bytes;
-use futures_util::{FutureExt, StreamExt, stream};
+use futures_util::{FutureExt, Stream, StreamExt, stream};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError};
 use openraft::impls::leader_id_adv::LeaderId;
 use openraft::network::{RPCOption, RaftNetworkV2};
-use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, AppendResult, TransferLeaderRequest, VoteRequest};
 use openraft::type_config::alias::LogIdOf;
 use openraft::{BasicNode, Entry, EntryPayload, Raft, RaftNetworkFactory, Snapshot, Vote};
 use raftwire::MemberId;
@@ -57,8 +58,7 @@ impl Follower {
 }
 
 pub(crate) async fn client_of(address: impl ToString) -> Client<Types, Bytes> {
-    let host = Host::listen(1, ClusterId(7), "127.0.0.1:0").unwrap();
-    host.network(GroupId(0)).new_client(2, &BasicNode::new(address)).await
+    host(1).network(GroupId(0)).new_client(2, &BasicNode::new(address)).await
 }
 
 pub(crate) async fn connect() -> (Client<Types, Bytes>, Follower) {
@@ -83,6 +83,23 @@ pub(crate) fn append(index: u64) -> AppendEntriesRequest<Types> {
     AppendEntriesRequest { vote, prev_log_id, entries, leader_commit: None }
 }
 
+/// Returns an append that fills a message.
+fn large(index: u64) -> AppendEntriesRequest<Types> {
+    let mut request = append(index);
+    request.entries[0].payload = EntryPayload::Normal(Bytes::from(vec![7; 1 << 20]).into());
+    request
+}
+
+/// Opens a stream and sends its first requests. Returns the results.
+pub(crate) async fn begin(
+    client: &mut Client<Types, Bytes>,
+    input: impl IntoIterator<Item = AppendEntriesRequest<Types>, IntoIter: Send + 'static>,
+) -> impl Stream<Item = Result<AppendResult<Types>, RPCError<Types>>> + Unpin {
+    let mut results = client.stream_append(stream::iter(input), within(60_000)).await.unwrap();
+    assert!(results.next().now_or_never().is_none());
+    results
+}
+
 fn snapshot() -> openraft::type_config::alias::SnapshotOf<Types, Bytes> {
     let meta = openraft::SnapshotMeta { last_log_id: Some(log_id(5)), ..Default::default() };
     Snapshot { meta, snapshot: Bytes::from("color=blue") }
@@ -95,15 +112,10 @@ pub(crate) fn within(ms: u64) -> RPCOption {
 #[tokio::test]
 async fn the_answer_to_a_dropped_stream_reaches_no_later_one() {
     let (mut client, mut follower) = connect().await;
-    let mut dropped =
-        client.stream_append(stream::iter([append(5)]), within(60_000)).await.unwrap();
-    assert!(dropped.next().now_or_never().is_none());
-    drop(dropped);
+    drop(begin(&mut client, [append(5)]).await);
     let old = follower.requests.recv().await.unwrap();
 
-    let input = stream::iter([append(5), append(6)]);
-    let mut results = client.stream_append(input, within(60_000)).await.unwrap();
-    assert!(results.next().now_or_never().is_none());
+    let results = begin(&mut client, [append(5), append(6)]).await;
     follower.requests.recv().await.unwrap();
     let last = follower.requests.recv().await.unwrap();
     follower.acknowledge(&old, 1);
@@ -114,9 +126,7 @@ async fn the_answer_to_a_dropped_stream_reaches_no_later_one() {
 #[tokio::test]
 async fn a_lost_answer_ends_the_stream() {
     let (mut client, mut follower) = connect().await;
-    let input = stream::iter([append(5), append(6)]);
-    let mut results = client.stream_append(input, within(60_000)).await.unwrap();
-    assert!(results.next().now_or_never().is_none());
+    let results = begin(&mut client, [append(5), append(6)]).await;
     follower.requests.recv().await.unwrap();
     let last = follower.requests.recv().await.unwrap();
     follower.acknowledge(&last, 1);
@@ -126,9 +136,7 @@ async fn a_lost_answer_ends_the_stream() {
 /// Returns a client whose last request the follower has accepted.
 async fn connect_and_match() -> (Client<Types, Bytes>, Follower) {
     let (mut client, mut follower) = connect().await;
-    let mut results =
-        client.stream_append(stream::iter([append(4)]), within(60_000)).await.unwrap();
-    assert!(results.next().now_or_never().is_none());
+    let results = begin(&mut client, [append(4)]).await;
     let request = follower.requests.recv().await.unwrap();
     follower.acknowledge(&request, 1);
     assert_eq!(results.collect::<Vec<_>>().await, [Ok(Ok(Some(log_id(4))))]);
@@ -138,26 +146,17 @@ async fn connect_and_match() -> (Client<Types, Bytes>, Follower) {
 #[tokio::test]
 async fn a_new_follower_is_asked_before_it_gets_a_large_entry() {
     let (mut client, mut follower) = connect().await;
-    let mut request = append(5);
-    request.entries[0].payload = EntryPayload::Normal(Bytes::from(vec![7; 1 << 20]).into());
-    let mut results = client.stream_append(stream::iter([request]), within(60_000)).await.unwrap();
-    assert!(results.next().now_or_never().is_none());
+    let _results = begin(&mut client, [large(5)]).await;
     assert_eq!(follower.requests.recv().await.unwrap().entries.len(), 0);
 }
 
 #[tokio::test]
 async fn a_new_stream_sends_one_large_request_before_an_answer() {
     let (mut client, mut follower) = connect_and_match().await;
-    let large = |index| {
-        let mut request = append(index);
-        request.entries[0].payload = EntryPayload::Normal(Bytes::from(vec![7; 1 << 20]).into());
-        request
-    };
     let taken = Arc::new(AtomicUsize::new(0));
     let counted = taken.clone();
-    let input = stream::iter((5..9).map(large)).inspect(move |_| _ = counted.fetch_add(1, Relaxed));
-    let mut results = client.stream_append(input, within(60_000)).await.unwrap();
-    assert!(results.next().now_or_never().is_none());
+    let input = (5..9).map(large).inspect(move |_| _ = counted.fetch_add(1, Relaxed));
+    let mut results = begin(&mut client, input).await;
     assert_eq!(taken.load(Relaxed), 1);
     let first = follower.requests.recv().await.unwrap();
     follower.acknowledge(&first, 1);
@@ -169,8 +168,7 @@ async fn a_new_stream_sends_one_large_request_before_an_answer() {
 #[tokio::test]
 async fn an_error_follows_the_progress_of_a_divided_request() {
     let (mut client, mut follower) = connect_and_match().await;
-    let mut request = append(5);
-    request.entries[0].payload = EntryPayload::Normal(Bytes::from(vec![7; 1 << 20]).into());
+    let mut request = large(5);
     request.entries.extend(append(6).entries);
     let results = client.stream_append(stream::iter([request]), within(60_000)).await.unwrap();
     let answers = async {
@@ -219,7 +217,7 @@ async fn a_snapshot_that_has_only_arrived_is_no_success() {
 
 #[tokio::test]
 async fn a_snapshot_succeeds_once_it_is_installed() {
-    let (host, store) = (Host::listen(2, ClusterId(7), "127.0.0.1:0").unwrap(), Store::default());
+    let (host, store) = (host(2), Store::default());
     let (mut client, vote) = (client_of(host.url()).await, Vote::new_committed(3, 1));
     let network = host.network(GroupId(0));
     let raft = Raft::new(2, Arc::default(), network.clone(), MemoryLog::new(), store.clone());

@@ -1,14 +1,13 @@
 //! Snapshots whose data does not have the trait `SnapshotData`.
 
+use crate::node::{host, start};
 use crate::scripted::{log_id, within};
 use crate::store::{Store, Types};
 use bytes::Bytes;
 use openraft::network::RaftNetworkV2;
-use openraft::{BasicNode, Raft, RaftNetworkFactory, Snapshot, SnapshotMeta, Vote};
+use openraft::{BasicNode, RaftNetworkFactory, Snapshot, SnapshotMeta, Vote};
 use raftwire::transport::SnapshotBody;
-use raftwire_openraft_010::{
-    ClusterId, GroupId, Host, HostConfig, MemoryLog, Network, Serde, SnapshotData,
-};
+use raftwire_openraft_010::{ClusterId, GroupId, Host, HostConfig, Network, Serde, SnapshotData};
 use raftwire_testkit::links::Links;
 use std::future::pending;
 use std::sync::Arc;
@@ -17,14 +16,9 @@ use std::time::Duration;
 use std::{fs, io};
 use tokio::runtime::Handle;
 
-fn hosts() -> [Host; 2] {
-    [1, 2].map(|id| Host::listen(id, ClusterId(7), "127.0.0.1:0").unwrap())
-}
-
 async fn serve(network: Network<Types, Bytes>) -> Store {
     let store = Store::default();
-    let raft = Raft::new(2, Default::default(), network.clone(), MemoryLog::new(), store.clone());
-    network.serve(&raft.await.unwrap());
+    start(2, network, store.clone()).await;
     store
 }
 
@@ -42,7 +36,7 @@ async fn send<D: Send + 'static>(
 
 #[tokio::test]
 async fn a_file_is_received_into_the_directory_of_the_application() {
-    let ([leader, follower], folder) = (hosts(), tempfile::tempdir().unwrap());
+    let ([leader, follower], folder) = ([1, 2].map(host), tempfile::tempdir().unwrap());
     let (source, directory) = (folder.path().join("source"), folder.path().join("incoming"));
     fs::write(&source, "color=blue").unwrap();
     let path = directory.join("snapshot");
@@ -82,7 +76,7 @@ async fn data_with_a_format_arrives_unchanged_or_is_refused() {
         },
     }
 
-    let [leader, follower] = hosts();
+    let [leader, follower] = [1, 2].map(host);
     let store = serve(follower.network(GroupId(0)).with_snapshot_format(Serde)).await;
     let sender = leader.network(GroupId(0)).with_snapshot_format(Serde);
     for (data, step) in [(Data::Lossy { count: 1 }, "encode"), (Data::Flag(true), "decode")] {

@@ -3,15 +3,11 @@
 #![allow(clippy::unwrap_used, reason = "a test")]
 
 mod own;
-#[path = "../../../openraft-core/tests/shared/replicas.rs"]
-mod replicas;
 #[path = "../../../openraft-core/tests/shared/mod.rs"]
 mod shared;
 mod simulation;
 mod store;
 mod stuck;
-#[path = "../../../openraft-core/tests/shared/switching.rs"]
-mod switching;
 mod types;
 
 use openraft::membership::{RaftMembership, RaftMembershipEditOps};

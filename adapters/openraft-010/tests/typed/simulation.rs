@@ -1,10 +1,9 @@
 //! Real rafts on a simulated network, with a paused clock.
 
-use crate::shared::cluster::{Node, WAIT, put};
+use crate::shared::cluster::{Node, WAIT, heartbeat, put};
 use crate::shared::simulated::{MS, cluster, distant, join, start};
 use openraft::network::{RPCOption, RaftNetworkV2};
-use openraft::raft::AppendEntriesRequest;
-use openraft::{BasicNode, Config, RaftNetworkFactory, ReadPolicy, Vote};
+use openraft::{BasicNode, Config, RaftNetworkFactory, ReadPolicy};
 use raftwire::transport::StreamKind;
 use raftwire_openraft_010::{GroupId, Serde, member_id};
 use raftwire_testkit::links::Links;
@@ -13,30 +12,6 @@ use tokio::time::{Instant, sleep, timeout};
 fn appends(from: &Node, to: u64) -> u64 {
     let stats = from.host.transport().peer(member_id(to)).unwrap();
     stats.stream(StreamKind::MsgApp).written_messages
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_large_entry_is_sent_once_and_causes_no_election() {
-    for (megabits, bytes) in
-        [(100, 16 << 20), (100, 1 << 20), (1000, 5 << 20), (4, 3 << 20), (1, 200_000)]
-    {
-        let links = Links::new(megabits, MS);
-        let nodes = cluster(&links, 3, Serde).await;
-        let term = nodes[0].term().await;
-        nodes[0].write("large", &"v".repeat(bytes)).await;
-        let index = nodes[0].write("small", "v").await;
-        for node in &nodes {
-            node.applied(index).await;
-            assert_eq!(node.term().await, term, "{megabits} Mbit/s");
-        }
-        sleep(2000 * MS).await;
-        let sent = links.sent_bytes(1);
-        assert!(sent < 2 * bytes + bytes / 4, "{sent} bytes at {megabits} Mbit/s");
-        for node in &nodes {
-            node.raft.shutdown().await.unwrap();
-            node.host.stop().await;
-        }
-    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -124,9 +99,7 @@ async fn each_lost_heartbeat_ends_in_time_also_while_entries_are_queued() {
     sleep(100 * MS).await;
     links.hold(2, 1);
     for limit in [40 * MS, 80 * MS, 160 * MS] {
-        let (begin, vote, entries) = (Instant::now(), metrics.vote, Vec::new());
-        let request =
-            AppendEntriesRequest { vote, prev_log_id: None, entries, leader_commit: None };
+        let (begin, request) = (Instant::now(), heartbeat(metrics.current_term, 1));
         client.append_entries(request, RPCOption::new(40 * MS)).await.unwrap_err();
         assert!((limit..=limit + MS).contains(&begin.elapsed()), "{:?}", begin.elapsed());
     }
@@ -140,9 +113,7 @@ async fn the_deadline_of_a_heartbeat_follows_the_round_trip() {
     let mut network: crate::Network = nodes[0].host.network_with(GroupId(1), Serde);
     let mut client = network.new_heartbeat_client(2, &BasicNode::new(nodes[1].host.url())).await;
     let mut beat = async |interval| {
-        let (begin, vote, entries) = (Instant::now(), Vote::new_committed(1, 1), Vec::new());
-        let request =
-            AppendEntriesRequest { vote, prev_log_id: None, entries, leader_commit: None };
+        let (begin, request) = (Instant::now(), heartbeat(1, 1));
         let result = client.append_entries(request, RPCOption::new(interval)).await;
         result.map(drop).map_err(|_| begin.elapsed())
     };

@@ -1,17 +1,15 @@
 //! The state machine: a map in memory, for any types of commands, ids and nodes.
 
-#[path = "../../../openraft-core/tests/shared/command.rs"]
-mod command;
+#[path = "../../../openraft-core/tests/shared/state.rs"]
+mod state;
 
-pub(crate) use command::{Command, Odd, Value};
 use openraft::Entry;
 use openraft::entry::RaftPayload;
 use openraft::vote::RaftCommittedLeaderId;
-use raftwire_openraft_010::{Format, RaftTypes, Serde};
-use raftwire_services::State;
+use raftwire_openraft_010::RaftTypes;
 use raftwire_services::openraft::{Applies, Gate};
 use raftwire_services::openraft_010::Machine;
-use std::collections::BTreeMap;
+pub(crate) use state::{Command, Odd, Pairs, Value};
 use std::fmt;
 
 impl fmt::Display for Command {
@@ -40,21 +38,6 @@ impl<C: RaftTypes<D: Clone, Entry: Clone + HoldsCommand, R = Option<String>>> Kv
 
 /// It applies nothing while a test holds the write lock of its second field.
 pub(crate) type Store<C> = Machine<C, Pairs, Gate>;
-
-#[derive(Clone, Default)]
-pub(crate) struct Pairs {
-    pub(crate) pairs: BTreeMap<String, String>,
-}
-
-impl State for Pairs {
-    fn to_snapshot(&self) -> Vec<u8> {
-        Serde::encode(&self.pairs).unwrap().into()
-    }
-
-    fn restore(&mut self, snapshot: &[u8]) {
-        self.pairs = Serde::decode(snapshot.to_vec().into()).unwrap();
-    }
-}
 
 impl<E: HoldsCommand> Applies<E> for Pairs {
     type Response = Option<String>;

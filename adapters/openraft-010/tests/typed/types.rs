@@ -1,6 +1,6 @@
 //! An application's own commands, ids, terms and nodes.
 
-use crate::shared::cluster::{MINUTE, Node, WAIT, address, config, host, put, until};
+use crate::shared::cluster::{MINUTE, Node, WAIT, address, config, heartbeat, host, put, until};
 use crate::store::{Command, Store};
 use crate::{Growing, Types};
 use bytes::Bytes;
@@ -165,9 +165,7 @@ async fn a_command_that_cannot_be_encoded_or_decoded_is_an_error_that_names_the_
     ] {
         let log_id = LogId::new(LeaderId { term: 1, node_id: 1 }, 0);
         let entries = vec![Entry { log_id, payload: EntryPayload::Normal(command) }];
-        let vote = Vote::new_committed(1, 1);
-        let request =
-            AppendEntriesRequest { vote, prev_log_id: None, entries, leader_commit: None };
+        let request = AppendEntriesRequest { entries, ..heartbeat(1, 1) };
         let error = client.append_entries(request, RPCOption::new(MINUTE)).await.unwrap_err();
         assert!(error.to_string().contains(reason), "{error}");
     }

@@ -4,13 +4,12 @@
 //! whenever all their tasks and threads are idle. They read the thread states from Linux's `/proc`.
 
 use crate::Types;
-use crate::shared::cluster::{MINUTE, Node};
+use crate::shared::cluster::{MINUTE, Node, heartbeat};
 use crate::shared::simulated::{MS, distant, host, start};
 use openraft::network::{RPCOption, RaftNetwork};
 use openraft::raft::InstallSnapshotRequest;
 use openraft::{BasicNode, CommittedLeaderId, Config, LogId, RaftNetworkFactory};
 use openraft::{Snapshot, SnapshotMeta, Vote};
-use raftwire::transport::QueueLimits;
 use raftwire_openraft_09::{Client, Format, GroupId, Serde};
 use raftwire_testkit::links::Links;
 use std::collections::BTreeMap;
@@ -65,13 +64,7 @@ fn a_higher_vote_ends_a_snapshot_on_its_way() {
             while links.sent_bytes(1) < 4 << 20 {
                 tokio::time::sleep(MS).await;
             }
-            let heartbeat = openraft::raft::AppendEntriesRequest {
-                vote: new,
-                prev_log_id: None,
-                entries: Vec::new(),
-                leader_commit: None,
-            };
-            node.raft.append_entries(heartbeat).await.unwrap();
+            node.raft.append_entries(heartbeat(2, 3)).await.unwrap();
         };
         assert_eq!(tokio::join!(send, depose).0.unwrap().vote, new);
         assert!(
@@ -85,7 +78,7 @@ fn a_higher_vote_ends_a_snapshot_on_its_way() {
 /// Returns node 2, and the client that node 1 has for it.
 async fn pair(links: &Links) -> (Node, Client<Types>) {
     let node = start(links, 2, Config::default()).await;
-    let mut network = host(links, 1, QueueLimits::default()).network_with(GroupId(0), Serde);
+    let mut network = host(links, 1).network_with(GroupId(0), Serde);
     (node, network.new_client(2, &BasicNode::new(Links::address(2))).await)
 }
 

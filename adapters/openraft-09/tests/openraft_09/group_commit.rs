@@ -6,7 +6,7 @@ use crate::shared::simulated::{MS, distant, host};
 use crate::store::{Command, Store};
 use crate::{Log, Raft};
 use openraft::Config;
-use raftwire::transport::{QueueLimits, StreamKind};
+use raftwire::transport::StreamKind;
 use raftwire_openraft_09::{ErrorKind, GroupId, Packing, Serde, member_of};
 use raftwire_services::disk::Syncer;
 use raftwire_services::openraft::Synced;
@@ -27,7 +27,7 @@ async fn three(links: &Links, sync: Duration, is_packed: bool) -> Vec<Node> {
     };
     let mut nodes = Vec::new();
     for id in 1..=3 {
-        let host = host(links, id, QueueLimits::default());
+        let host = host(links, id);
         let network = host.network_with(GroupId(0), Serde);
         let (log, store, config) = (Log::new(), Store::default(), Arc::new(config.clone()));
         let synced = Synced(log.clone(), Some(Syncer::new(move || sync)));

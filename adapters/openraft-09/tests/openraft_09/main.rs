@@ -9,8 +9,6 @@ mod group_commit;
 mod node;
 mod notices;
 mod pipelined_notices;
-#[path = "../../../openraft-core/tests/shared/replicas.rs"]
-mod replicas;
 #[path = "../../../openraft-core/tests/shared/mod.rs"]
 mod shared;
 mod simulation;
@@ -18,8 +16,6 @@ mod snapshots;
 #[allow(unreachable_pub, reason = "the documentation uses the module too")]
 mod store;
 mod stuck;
-#[path = "../../../openraft-core/tests/shared/switching.rs"]
-mod switching;
 mod types;
 
 use openraft::network::RaftNetwork;

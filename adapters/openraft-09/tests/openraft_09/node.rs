@@ -1,11 +1,11 @@
-//! Starts nodes and groups with any types.
+//! Starts nodes with any types and either way to send snapshots.
 
 use crate::Types;
 use crate::shared::cluster::{WAIT, put};
 use crate::store::{Kv, Store};
 use openraft::impls::OneshotResponder;
-use openraft::{BasicNode, Config, Raft, SnapshotPolicy, TokioRuntime};
-use raftwire_openraft_09::{GroupId, Host, MemoryLog, Network, Serde, Snapshots};
+use openraft::{Config, Raft, SnapshotPolicy, TokioRuntime};
+use raftwire_openraft_09::{MemoryLog, Network, Snapshots};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -42,18 +42,6 @@ pub(crate) async fn start<C: Tested, S: Snapshots<C> + Clone>(
     let raft = raft.await.unwrap();
     network.serve(&raft);
     Node { raft, store }
-}
-
-/// Starts a group with a node on each host. The ids begin with 0, which leads.
-pub(crate) async fn group(hosts: &[Host], group: u64) -> Vec<Node> {
-    let mut nodes = Vec::new();
-    for (id, host) in (0..).zip(hosts) {
-        nodes.push(start(id, &host.network_with(GroupId(group), Serde)).await);
-    }
-    nodes[0]
-        .found((0..).zip(hosts.iter().map(|host| BasicNode::new(host.url().authority()))))
-        .await;
-    nodes
 }
 
 impl<C: Tested> Node<C> {

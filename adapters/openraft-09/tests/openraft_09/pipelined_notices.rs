@@ -1,12 +1,8 @@
 //! The notices of commits between distant nodes, with a paused clock.
 
-use crate::log;
 use crate::shared::cluster::{Node, put};
-use crate::shared::simulated::{MS, cluster, distant, host};
-use crate::store::Store;
-use openraft::Config;
-use raftwire::transport::QueueLimits;
-use raftwire_openraft_09::{GroupId, Serde};
+use crate::shared::simulated::{MS, cluster, cluster_with, distant};
+use raftwire_openraft_09::{GroupId, Host, Serde};
 use raftwire_testkit::links::Links;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
@@ -14,14 +10,8 @@ use tokio::time::{Instant, sleep, timeout};
 const ROUND_TRIP: Duration = Duration::from_millis(40);
 
 async fn pipelined(links: &Links, count: u64) -> Vec<Node> {
-    let mut nodes = Vec::new();
-    for id in 1..=count {
-        let host = host(links, id, QueueLimits::default());
-        let network = host.network_with(GroupId(0), Serde).with_pipelined_notices();
-        nodes.push(Node::on(id, &host, network, Config::default(), log(), Store::default()).await);
-    }
-    nodes[0].found_up_to(count).await;
-    nodes
+    let network = |host: &Host| host.network_with(GroupId(0), Serde).with_pipelined_notices();
+    cluster_with(links, count, network).await
 }
 
 #[tokio::test(start_paused = true)]

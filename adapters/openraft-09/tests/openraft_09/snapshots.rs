@@ -3,8 +3,8 @@
 use crate::Types;
 use crate::node::{Tested, start};
 use crate::shared::cluster::{MINUTE, WAIT, bind, host, settings, until};
-use crate::shared::simulated::MS;
-use openraft::error::{RPCError, RaftError, StreamingError};
+use crate::shared::simulated::{MS, without_threads};
+use openraft::error::{Fatal, RPCError, RaftError, StreamingError};
 use openraft::network::{RPCOption, RaftNetwork};
 use openraft::raft::{InstallSnapshotRequest, VoteRequest};
 use openraft::{BasicNode, RaftNetworkFactory, Snapshot, SnapshotMeta, Vote};
@@ -12,6 +12,17 @@ use raftwire_openraft_09::{GroupId, Host, Network, Serde, Snapshots, member_of};
 use raftwire_testkit::links::Links;
 use std::assert_matches;
 use std::io::{self, Cursor, Read};
+
+/// Sends a snapshot, which the node ignores as outdated. Returns the node's vote.
+async fn send(
+    client: &mut impl RaftNetwork<Types>,
+    leader: u64,
+    data: Vec<u8>,
+) -> Result<Vote<u64>, StreamingError<Types, Fatal<u64>>> {
+    let snapshot = Snapshot { meta: SnapshotMeta::default(), snapshot: Cursor::new(data).into() };
+    let (vote, option) = (Vote::new_committed(1, leader), RPCOption::new(MINUTE));
+    Ok(client.full_snapshot(vote, snapshot, std::future::pending(), option).await?.vote)
+}
 
 /// Adds a learner after the log is purged. Returns how many transfers its snapshot of 2.5 MiB took.
 async fn transfers<C, S>(network: fn(&Host) -> Network<C, S>) -> u64
@@ -53,17 +64,13 @@ async fn a_snapshot_arrives_as_one_stream() {
 #[tokio::test(start_paused = true)]
 async fn a_full_snapshot_needs_no_threads() {
     let links = Links::new(20, MS);
-    let hosts = [1, 2].map(|id| crate::shared::snapshots::host(&links, id));
+    let hosts = [1, 2].map(|id| without_threads(&links, id));
     let [mut sender, receiver] = hosts
         .each_ref()
         .map(|host| host.network_with::<Types, _>(GroupId(0), Serde).with_full_snapshots());
     let _node = start(2, &receiver).await;
     let mut client = sender.new_client(2, &BasicNode::new(Links::address(2))).await;
-    let data = Box::new(Cursor::new(vec![7; 1 << 20]));
-    let snapshot = Snapshot { meta: SnapshotMeta::default(), snapshot: data };
-    let (vote, option) = (Vote::new_committed(1, 1), RPCOption::new(MINUTE));
-    let sent = client.full_snapshot(vote, snapshot, std::future::pending(), option).await;
-    assert_eq!(sent.unwrap().vote, vote);
+    assert_eq!(send(&mut client, 1, vec![7; 1 << 20]).await.unwrap(), Vote::new_committed(1, 1));
 }
 
 #[cfg(feature = "generic-snapshot-data")]
@@ -135,36 +142,26 @@ async fn a_node_that_refuses_a_snapshot_still_hears_its_leader() {
     let network = |id: usize| hosts[id].network_with::<Types, _>(GroupId(0), Serde);
     let node = start(1, &network(1).with_full_snapshots()).await;
     let mut client = network(0).new_client(1, &BasicNode::new(hosts[1].url())).await;
-    let vote = Vote::new_committed(1, 0);
-    until(async || {
-        let snapshot = Snapshot { meta: SnapshotMeta::default(), snapshot: Box::default() };
-        let (cancel, option) = (std::future::pending(), RPCOption::new(MINUTE));
-        match client.full_snapshot(vote, snapshot, cancel, option).await {
-            Err(StreamingError::Network(it)) if it.to_string().contains("with_full") => Ok(()),
-            other => Err(format!("{other:?}")),
-        }
+    until(async || match send(&mut client, 0, Vec::new()).await {
+        Err(StreamingError::Network(it)) if it.to_string().contains("with_full") => Ok(()),
+        other => Err(format!("{other:?}")),
     })
     .await;
-    node.raft.wait(WAIT).vote(vote, "a heartbeat").await.unwrap();
+    node.raft.wait(WAIT).vote(Vote::new_committed(1, 0), "a heartbeat").await.unwrap();
 }
 
-/// Sends a snapshot from node 0 to node 1, which ignores it as outdated. The first byte of each MiB is its number.
-async fn send_mebibytes(host: &Host, address: String, count: u8) -> Result<(), String> {
-    let mut network = host.network_with::<Types, _>(GroupId(0), Serde);
-    let mut client = network.new_client(1, &BasicNode::new(address)).await;
-    let mut data = vec![0; usize::from(count) << 20];
-    (0..count).for_each(|number| data[usize::from(number) << 20] = number);
-    let snapshot =
-        Snapshot { meta: SnapshotMeta::default(), snapshot: Box::new(Cursor::new(data)) };
-    let (vote, option) = (Vote::new_committed(1, 0), RPCOption::new(MINUTE));
-    let sent = client.full_snapshot(vote, snapshot, std::future::pending(), option).await;
-    sent.map(drop).map_err(|error| error.to_string())
+/// Sends a snapshot from node 0 to a new node 1.
+async fn send_mebibytes([from, to]: &[Host; 2], count: usize) -> Result<Vote<u64>, String> {
+    let _node = start::<Types, _>(1, &to.network_with(GroupId(0), Serde)).await;
+    let mut network = from.network_with::<Types, _>(GroupId(0), Serde);
+    let mut client = network.new_client(1, &BasicNode::new(to.url())).await;
+    send(&mut client, 0, vec![0; count << 20]).await.map_err(|error| error.to_string())
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_deposed_leader_ends_its_snapshot_at_once() {
     let links = Links::new(20, MS);
-    let hosts = [1, 2].map(|id| crate::shared::snapshots::host(&links, id));
+    let hosts = [1, 2].map(|id| without_threads(&links, id));
     let [mut sender, receiver] =
         hosts.each_ref().map(|host| host.network_with::<Types, _>(GroupId(0), Serde));
     let (node, later) = (start(2, &receiver).await, Vote::new(2, 3));
@@ -183,8 +180,7 @@ async fn a_deposed_leader_ends_its_snapshot_at_once() {
 #[tokio::test]
 async fn a_large_snapshot_is_one_transfer() {
     let hosts = [0, 1].map(host);
-    let _node = start::<Types, _>(1, &hosts[1].network_with(GroupId(0), Serde)).await;
-    send_mebibytes(&hosts[0], hosts[1].url().to_string(), 129).await.unwrap();
+    send_mebibytes(&hosts, 129).await.unwrap();
     assert_eq!(hosts[0].transport().peer(member_of(&1)).unwrap().snapshots_sent.succeeded, 1);
 }
 
@@ -192,7 +188,6 @@ async fn a_large_snapshot_is_one_transfer() {
 async fn a_snapshot_above_the_limit_is_refused() {
     let limited = settings(1).transport(|it| it.snapshot_limits.database_bytes_max = 65 << 20);
     let hosts = [host(0), bind(limited)];
-    let _node = start::<Types, _>(1, &hosts[1].network_with(GroupId(0), Serde)).await;
-    let error = send_mebibytes(&hosts[0], hosts[1].url().to_string(), 66).await.unwrap_err();
+    let error = send_mebibytes(&hosts, 66).await.unwrap_err();
     assert!(error.contains("node 1") && error.contains("database_bytes_max"), "{error}");
 }

@@ -1,7 +1,7 @@
 //! The old network for the shared tests of a switch.
 
 use crate::Types;
-use crate::switching::Stuck;
+use crate::shared::switching::Stuck;
 use openraft::error::{
     Fatal, Infallible, InstallSnapshotError, RPCError, RaftError, ReplicationClosed, StreamingError,
 };

@@ -1,7 +1,7 @@
 //! An application's own commands, ids and nodes.
 
-use crate::node::{group, start};
-use crate::shared::cluster::host;
+use crate::node::start;
+use crate::shared::cluster::{group, host};
 use crate::store::Command;
 use raftwire_openraft_09::{GroupId, Serde};
 use serde::{Deserialize, Serialize};
@@ -37,21 +37,6 @@ openraft::declare_raft_types!(
 );
 
 #[tokio::test]
-async fn replicates_more_entries_than_one_message_holds() {
-    let hosts = [0, 1, 2].map(host);
-    let nodes = group(&hosts, 0).await;
-    let large = "v".repeat(700 << 10);
-    let put = |key| nodes[0].put(key, &large);
-    tokio::join!(put("a"), put("b"), put("c"), put("d"), put("e"));
-    let deleted = nodes[0].raft.client_write(Command::Delete("a".into())).await.unwrap();
-    assert!(deleted.data.as_ref() == Some(&large));
-    for node in &nodes {
-        let pairs = node.pairs_at(deleted.log_id.index).await;
-        assert!(pairs.keys().eq(["b", "c", "d", "e"]) && pairs["e"] == large);
-    }
-}
-
-#[tokio::test]
 async fn ids_and_nodes_may_be_structs() {
     let places = [1, 2, 3].map(|slot| Place { rack: 7, slot });
     let (mut nodes, mut members) = (Vec::new(), Vec::new());
@@ -73,7 +58,7 @@ async fn ids_and_nodes_may_be_structs() {
 #[tokio::test]
 async fn groups_with_different_types_share_the_hosts() {
     let hosts = [0, 1].map(host);
-    let first = group(&hosts, 0).await;
+    let first = group(&hosts, 0, 0).await;
     let (mut second, mut members) = (Vec::new(), Vec::new());
     for (slot, host) in (0..).zip(&hosts) {
         let network = host.network_with_nodes(GroupId(1), Serde, |it: &Addresses| it.raft.clone());
@@ -83,7 +68,8 @@ async fn groups_with_different_types_share_the_hosts() {
     }
     second[1].found(members).await;
     let (a, b) = (first[0].put("group", "first").await, second[1].put("group", "second").await);
-    assert_eq!(first[1].pairs_at(a).await["group"], "first");
+    first[1].applied(a).await;
+    assert_eq!(first[1].pairs()["group"], "first");
     assert_eq!(second[0].pairs_at(b).await["group"], "second");
     assert_eq!(hosts[0].transport().stats().len(), 1);
 }

@@ -1,7 +1,7 @@
 //! An application's own calls, and the life of a host.
 
 use super::cluster::{MINUTE, URL, group, host, settings, until};
-use crate::adapter::{ErrorKind, Host, Method, Serde};
+use crate::adapter::{ClusterId, ErrorKind, Host, Method, Serde};
 use std::fmt;
 use std::sync::Arc;
 
@@ -73,6 +73,8 @@ async fn a_host_without_a_port_serves_what_the_application_accepts() {
 async fn a_host_at_all_interfaces_needs_an_address() {
     let error = Host::bind(settings(1), "0.0.0.0:0").unwrap_err().to_string();
     assert!(error.contains("0.0.0.0") && error.contains("HostConfig::address"), "{error}");
+    let error = Host::listen(1, ClusterId(7), "0.0.0.0:0").unwrap_err().to_string();
+    assert!(error.contains("use Host::start"), "{error}");
     let named = settings(1).address("127.0.0.1:7001");
     let error = Host::bind(named.clone(), "0.0.0.0:0").unwrap_err().to_string();
     assert!(error.contains("secret") && error.contains("trusts_network"), "{error}");

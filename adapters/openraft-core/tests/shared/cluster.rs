@@ -1,9 +1,10 @@
 //! Starts nodes and groups over loopback.
 
-use crate::adapter::{ClusterId, Forwarder, GroupId, Host, HostConfig, Method, Serde};
+use crate::adapter::{ClusterId, Error, Forwarder, GroupId, Host, HostConfig, Method, Serde};
 use crate::store::{Command, Store};
 use crate::{Log, Network, Raft, Types, log};
-use openraft::{BasicNode, ChangeMembers, Config, ServerState};
+use openraft::raft::AppendEntriesRequest;
+use openraft::{BasicNode, ChangeMembers, Config, ServerState, Vote};
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Display};
 use std::hash::{BuildHasher, RandomState};
@@ -58,6 +59,11 @@ pub(crate) fn address(host: &Host) -> BasicNode {
 
 pub(crate) fn put(key: &str, value: &str) -> Command {
     Command::Put { key: key.into(), value: value.into() }
+}
+
+pub(crate) fn heartbeat(term: u64, leader: u64) -> AppendEntriesRequest<Types> {
+    let vote = Vote::new_committed(term, leader);
+    AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None }
 }
 
 /// A node holds no election until the test lets it. So a leader stays the leader on a slow machine.
@@ -153,6 +159,12 @@ impl Node {
     /// Puts a pair, and returns its index.
     pub(crate) async fn put(&self, key: &str, value: &str) -> u64 {
         self.forwarder.write(put(key, value)).await.unwrap().log_id.index
+    }
+
+    /// Returns the error of a write that may take this many milliseconds.
+    pub(crate) async fn failed_write(&self, ms: u64) -> Error {
+        let hasty = self.forwarder.clone().with_timeout(Duration::from_millis(ms));
+        hasty.write(put("color", "blue")).await.unwrap_err()
     }
 
     pub(crate) async fn applied(&self, index: u64) {

@@ -1,13 +1,8 @@
 //! Nodes that restart, leave and return, with openraft's default settings.
 
-use super::cluster::Node;
-use super::simulated::{MS, cluster, distant, host, join, start};
-use crate::adapter::{ClusterId, GroupId, Host, HostConfig, Serde};
-use crate::store::Store;
+use super::simulated::{MS, cluster, distant, host, join, start, tasks};
+use crate::adapter::{ClusterId, Host, HostConfig, Serde};
 use openraft::{ChangeMembers, Config};
-use raftwire::transport::QueueLimits;
-use raftwire_testkit::links::Links;
-use tokio::runtime::Handle;
 use tokio::time::sleep;
 
 #[tokio::test(start_paused = true)]
@@ -16,11 +11,7 @@ async fn the_restart_of_a_follower_causes_no_election() {
     let mut nodes = cluster(&links, 3, Serde).await;
     let term = nodes[0].term().await;
     for round in 0..10 {
-        nodes[2].stop().await;
-        sleep((2500 + 130 * round) * MS).await;
-        let (host, log) = (host(&links, 3, QueueLimits::default()), nodes[2].log.clone());
-        let network = host.network_with(GroupId(0), Serde);
-        nodes[2] = Node::on(3, &host, network, Config::default(), log, Store::default()).await;
+        nodes[2].reboot(&links, (2500 + 130 * round) * MS).await;
         sleep(1000 * MS).await;
         assert_eq!(nodes[2].term().await, term, "{round}");
     }
@@ -30,8 +21,8 @@ async fn the_restart_of_a_follower_causes_no_election() {
 async fn a_voter_that_never_stands_and_cannot_dial_still_votes() {
     let links = distant(2 * MS);
     // The candidate's address leads to a host that has stopped, so nobody can dial it.
-    host(&links, 1, QueueLimits::default()).stop().await;
-    let settings = HostConfig::new(&1, ClusterId(7)).address(Links::address(1));
+    host(&links, 1).stop().await;
+    let settings = HostConfig::new(&1, ClusterId(7));
     let host = Host::unbound(settings.transport(|it| links.configure(it))).unwrap();
     let candidate = join(&host, 0, 1, Config::default()).await;
     let voter = start(&links, 2, Config { enable_elect: false, ..Config::default() }).await;
@@ -45,7 +36,6 @@ async fn nodes_that_have_left_are_forgotten() {
     let nodes = cluster(&links, 2, Serde).await;
     nodes[1].put("shape", "round").await;
     sleep(10_000 * MS).await;
-    let tasks = || Handle::current().metrics().num_alive_tasks();
     let before = tasks();
     for id in 3..8 {
         let guest = start(&links, id, Config::default()).await;

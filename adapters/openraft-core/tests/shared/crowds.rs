@@ -1,23 +1,16 @@
 //! Groups with many nodes, in which most nodes never talk to each other.
 
 use super::cluster::{Node, WAIT};
-use super::simulated::{MS, cluster, host, start};
-use crate::adapter::{GroupId, Serde, member_of};
-use crate::store::Store;
+use super::simulated::{MS, cluster, start, tasks};
+use crate::adapter::{Serde, member_of};
 use openraft::{Config, ServerState};
-use raftwire::transport::{QueueLimits, StreamKind};
+use raftwire::transport::StreamKind;
 use raftwire_testkit::links::Links;
-use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 
 /// The round trip is 2 ms.
 fn links() -> Links {
     Links::new(100, MS / 2)
-}
-
-/// Each open connection of [`Links`] counts twice.
-fn tasks() -> usize {
-    Handle::current().metrics().num_alive_tasks()
 }
 
 /// Returns the nodes with which `node` has a stream.
@@ -119,11 +112,7 @@ async fn the_restart_of_one_of_many_voters_causes_no_election() {
     let mut nodes = cluster(&links, 9, Serde).await;
     let term = nodes[0].term().await;
     for (round, down_ms) in (0..).zip([2500, 2630, 2760, 2890]) {
-        nodes[8].stop().await;
-        sleep(down_ms * MS).await;
-        let (host, log) = (host(&links, 9, QueueLimits::default()), nodes[8].log.clone());
-        let network = host.network_with(GroupId(0), Serde);
-        nodes[8] = Node::on(9, &host, network, Config::default(), log, Store::default()).await;
+        nodes[8].reboot(&links, down_ms * MS).await;
         sleep(1000 * MS).await;
         assert_eq!(nodes[8].term().await, term, "{round}");
         assert_eq!(connected(&nodes[8]), [member_of(&1).0], "{round}");

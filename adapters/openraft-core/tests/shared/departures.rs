@@ -1,21 +1,17 @@
 //! Nodes and groups that have left.
 
 use super::cluster::{MINUTE, Node, WAIT, group, host, settings};
-use super::simulated::{MS, cluster, distant, start};
+use super::simulated::{MS, cluster, distant, start, tasks};
 use crate::adapter::{GroupId, Host, Method, Serde, member_of};
 use openraft::{BasicNode, ChangeMembers, Config, ServerState};
 use raftwire_testkit::links::Links;
 use raftwire_testkit::port::ReservedPort;
 use std::net::TcpListener;
 use std::sync::Arc;
-use tokio::runtime::{Builder, Handle};
+use tokio::runtime::Builder;
 use tokio::time::sleep;
 
 const SLOW: Method<u32, ()> = Method::new("slow", Serde);
-
-fn tasks() -> usize {
-    Handle::current().metrics().num_alive_tasks()
-}
 
 /// Node 2 is banned, joins again, and leads. The learner must follow it.
 async fn return_after_a_ban(before_return: fn(&Links, &Node)) {
@@ -128,6 +124,26 @@ async fn a_removed_group_names_no_nodes() {
         peers.push(nodes[2].host.transport().stats().len());
     }
     assert_eq!(peers, [0, 0]);
+}
+
+#[tokio::test]
+async fn groups_share_the_hosts_keep_their_entries_apart_and_outlive_a_removed_one() {
+    let (hosts, mut groups) = ([0, 1, 2].map(host), Vec::new());
+    for number in 0..12 {
+        groups.push(group(&hosts, number as u64, number % 3).await);
+    }
+    for node in groups.pop().unwrap() {
+        node.raft.shutdown().await.unwrap();
+        node.host.remove(GroupId(11));
+    }
+    for (number, nodes) in groups.iter().enumerate() {
+        let index = nodes[0].put(&number.to_string(), "1").await;
+        for node in nodes {
+            node.applied(index).await;
+            assert!(node.pairs().into_keys().eq([number.to_string(), "known".into()]));
+        }
+    }
+    assert_eq!(hosts[0].transport().stats().len(), 2);
 }
 
 #[test]

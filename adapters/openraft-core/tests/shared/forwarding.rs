@@ -83,10 +83,8 @@ async fn a_command_above_the_limit_enters_no_log() {
 #[tokio::test]
 async fn the_error_says_why_no_leader_takes_a_write() {
     let host = host(0);
-
     let node = Node::start(0, &host, 0, log()).await;
-    let hasty = node.forwarder.clone().with_timeout(Duration::from_millis(10));
-    let error = hasty.write(put("color", "blue")).await.unwrap_err();
+    let error = node.failed_write(10).await;
     assert!(!error.may_have_run() && error.to_string().contains("knows no leader"), "{error}");
     assert_eq!(error.kind(), ErrorKind::Timeout);
 
@@ -94,7 +92,7 @@ async fn the_error_says_why_no_leader_takes_a_write() {
     // The new network has no forwarder.
     let _network: Network = host.network_with(GroupId(0), Serde);
     until(async || {
-        let error = hasty.write(put("color", "blue")).await.unwrap_err();
+        let error = node.failed_write(10).await;
         let is_explained = error.to_string().contains("node 0: group 0 has not called");
         (is_explained && !error.may_have_run()).ok_or(error)
     })
@@ -107,9 +105,8 @@ async fn the_error_of_a_write_says_why_the_election_fails() {
     let node = Node::start(0, &host, 0, log()).await;
     let members = [(0, address(&host)), (1, openraft::BasicNode::new("localhost"))];
     node.raft.initialize(std::collections::BTreeMap::from(members)).await.unwrap();
-    let hasty = node.forwarder.clone().with_timeout(Duration::from_millis(10));
     until(async || {
-        let error = hasty.write(put("color", "blue")).await.unwrap_err().to_string();
+        let error = node.failed_write(10).await.to_string();
         (error.contains("from node 1: ") && error.contains("port")).ok_or(error)
     })
     .await;
@@ -120,8 +117,7 @@ async fn a_write_on_a_leader_without_a_quorum_times_out_and_may_have_run() {
     let links = Links::new(1000, MS);
     let nodes = cluster(&links, 2, Serde).await;
     links.hold(2, 1);
-    let hasty = nodes[0].forwarder.clone().with_timeout(Duration::from_millis(10));
-    let error = hasty.write(put("color", "blue")).await.unwrap_err();
+    let error = nodes[0].failed_write(10).await;
     let is_explained = error.to_string().starts_with("node 1: no answer within 10ms");
     assert!(is_explained && error.may_have_run(), "{error}");
     assert_eq!(error.kind(), ErrorKind::Timeout);

@@ -27,8 +27,7 @@ pub(crate) async fn refused_write(own: HostConfig, other: &Host) -> String {
     let members = BTreeMap::from([(0, address(&node.host)), (12, address(other))]);
     node.raft.initialize(members).await.unwrap();
     assert_eq!(until_reachable_is(&node.host, 12, false).await.fault, Some(Fault::Settings));
-    let hasty = node.forwarder.clone().with_timeout(10 * MS);
-    let error = hasty.write(put("color", "blue")).await.unwrap_err();
+    let error = node.failed_write(10).await;
     assert_eq!((error.kind(), error.may_have_run()), (ErrorKind::Refused, false), "{error}");
     error.to_string()
 }
@@ -167,8 +166,7 @@ async fn a_learner_that_refuses_its_leader_does_not_explain_a_timeout() {
         until_reachable_is(&nodes[0].host, *id, false).await;
     }
     nodes[1].stop().await;
-    let hasty = nodes[0].forwarder.clone().with_timeout(10 * MS);
-    assert_eq!(hasty.write(put("color", "blue")).await.unwrap_err().kind(), ErrorKind::Timeout);
+    assert_eq!(nodes[0].failed_write(10).await.kind(), ErrorKind::Timeout);
 }
 
 #[tokio::test]

@@ -1,13 +1,12 @@
 //! Linearizable reads after a restart or a change of the leader, and under load.
 
-use super::cluster::{Node, group, host};
+use super::cluster::{Node, group, heartbeat, host};
 use super::simulated::{MS, cluster};
 use crate::adapter::{BoxError, Format, Serde};
 use crate::store::{Command, Store};
 use bytes::Bytes;
-use openraft::raft::AppendEntriesRequest;
+use openraft::RaftSnapshotBuilder;
 use openraft::storage::RaftStateMachine;
-use openraft::{RaftSnapshotBuilder, Vote};
 use raftwire_testkit::links::Links;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -78,9 +77,7 @@ async fn a_read_succeeds_although_the_entries_of_its_leader_are_replaced() {
     }
     sleep(100 * MS).await;
     // The leader is deposed, and wins again. Its reads then wait for a blank entry that follows the 20.
-    let vote = Vote::new_committed(nodes[0].term().await + 1, 2);
-    let heartbeat =
-        AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+    let heartbeat = heartbeat(nodes[0].term().await + 1, 2);
     assert!(nodes[0].raft.append_entries(heartbeat).await.is_ok());
     sleep(10 * MS).await;
     nodes[0].lead().await;

@@ -1,13 +1,12 @@
 //! Groups whose nodes have other ids than their hosts.
 
+use super::cluster::{MINUTE, Node, WAIT, address, config, host, put, until};
 use crate::adapter::{GroupId, Host, Serde};
-use crate::shared::cluster::{MINUTE, Node, WAIT, address, config, host, put, until};
 use crate::store::Store;
 use crate::{RaftNetwork, log};
 use openraft::network::RPCOption;
 use openraft::raft::VoteRequest;
 use openraft::{ChangeMembers, Config, RaftNetworkFactory, Vote};
-use std::time::Duration;
 
 /// The last digit of a replica's id is the position of its host.
 const HOSTS: [&str; 3] = ["north", "east", "south"];
@@ -87,8 +86,7 @@ async fn a_write_for_a_replaced_leader_does_not_reach_its_successor() {
     let successor = replica(&hosts, 7, 20).await;
     successor.found([(20, address(&hosts[0]))]).await;
     for node in &nodes[..2] {
-        let hasty = node.forwarder.clone().with_timeout(Duration::from_millis(300));
-        hasty.write(put("color", "blue")).await.unwrap_err();
+        node.failed_write(300).await;
     }
     assert_eq!(successor.get("color").await, None);
 }

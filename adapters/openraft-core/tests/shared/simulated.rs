@@ -1,18 +1,18 @@
 //! Starts nodes on a simulated network, for a paused clock.
 
 use super::cluster::{MINUTE, Node, WAIT, put};
-use crate::adapter::{ClusterId, Format, GroupId, Host, HostConfig, Serde, member_of};
-use crate::log;
+use crate::adapter::{ClusterId, Format, GroupId, Host, HostConfig, Serde};
 use crate::store::{Command, Store};
+use crate::{Network, log};
 use openraft::{BasicNode, Config};
 use raftwire::raftpb::Message;
-use raftwire::transport::{QueueLimits, TransportConfig};
+use raftwire::transport::TransportConfig;
 use raftwire_testkit::lan::Lan;
 use raftwire_testkit::links::Links;
 use std::collections::BTreeMap;
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -23,13 +23,25 @@ pub(crate) fn distant(round_trip: Duration) -> Links {
     Links::new(10_000, round_trip / 2 - MS / 2)
 }
 
-pub(crate) fn host(links: &Links, id: u64, queue: QueueLimits) -> Host {
-    let mut settings = TransportConfig::new(member_of(&id), ClusterId(7));
-    links.configure(&mut settings);
-    settings.queue = queue;
-    let host = Host::start(settings, TcpListener::bind("127.0.0.1:0").unwrap()).unwrap();
+pub(crate) fn host(links: &Links, id: u64) -> Host {
+    host_with(links, id, |_| ())
+}
+
+pub(crate) fn host_with(links: &Links, id: u64, change: fn(&mut TransportConfig)) -> Host {
+    let settings = HostConfig::new(&id, ClusterId(7)).transport(|it| links.configure(it));
+    let host = Host::unbound(settings.transport(change)).unwrap();
     links.plug(id, host.transport());
     host
+}
+
+/// A paused clock does not advance while a thread reads or saves a snapshot.
+pub(crate) fn without_threads(links: &Links, id: u64) -> Host {
+    host_with(links, id, |it| it.snapshot_limits.uses_threads = false)
+}
+
+/// Each open connection of [`Links`] counts twice.
+pub(crate) fn tasks() -> usize {
+    Handle::current().metrics().num_alive_tasks()
 }
 
 pub(crate) async fn join(host: &Host, group: u64, id: u64, config: Config) -> Node {
@@ -38,7 +50,7 @@ pub(crate) async fn join(host: &Host, group: u64, id: u64, config: Config) -> No
 }
 
 pub(crate) async fn start(links: &Links, id: u64, config: Config) -> Node {
-    join(&host(links, id, QueueLimits::default()), 0, id, config).await
+    join(&host(links, id), 0, id, config).await
 }
 
 /// Starts the nodes 1 to `count`, with openraft's default settings. The first one leads.
@@ -47,11 +59,19 @@ pub(crate) async fn cluster(
     count: u64,
     format: impl Format<Command> + Copy,
 ) -> Vec<Node> {
+    cluster_with(links, count, |host| host.network_with(GroupId(0), format)).await
+}
+
+pub(crate) async fn cluster_with(
+    links: &Links,
+    count: u64,
+    network: impl Fn(&Host) -> Network,
+) -> Vec<Node> {
     let mut nodes = Vec::new();
     for id in 1..=count {
-        let host = host(links, id, QueueLimits::default());
-        let network = host.network_with(GroupId(0), format);
-        nodes.push(Node::on(id, &host, network, Config::default(), log(), Store::default()).await);
+        let host = host(links, id);
+        let (network, config) = (network(&host), Config::default());
+        nodes.push(Node::on(id, &host, network, config, log(), Store::default()).await);
     }
     nodes[0].found_up_to(count).await;
     nodes
@@ -119,6 +139,15 @@ impl Node {
         let (id, network) = (self.id, self.host.network_with(GroupId(0), format));
         self.raft.shutdown().await.unwrap();
         *self = Self::on(id, &self.host, network, Config::default(), self.log.clone(), store).await;
+    }
+
+    /// Stops the host too, and starts a new one with the same log after this time.
+    pub(super) async fn reboot(&mut self, links: &Links, down: Duration) {
+        self.stop().await;
+        sleep(down).await;
+        let (host, log) = (host(links, self.id), self.log.clone());
+        let network = host.network_with(GroupId(0), Serde);
+        *self = Self::on(self.id, &host, network, Config::default(), log, Store::default()).await;
     }
 
     pub(crate) async fn term(&self) -> u64 {

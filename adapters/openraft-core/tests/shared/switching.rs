@@ -1,15 +1,14 @@
 //! A node that switches between an old network and raftwire. `adapters/switch-tests` does so with processes.
 //!
-//! Each adapter includes this module, and implements openraft's trait of a client for [`Stuck`].
+//! Each adapter implements openraft's trait of a client for [`Stuck`].
 
-use crate::adapter::tls::{Tls, TlsConfig};
+use super::cluster::{MINUTE, Node, URL, WAIT, address, bind, config, put, settings, until};
+use super::lines::Lines;
+use super::outages::{refused_write, status, until_reachable_is};
+use super::tls::trusting_itself;
+use crate::adapter::tls::Tls;
 use crate::adapter::transport::Secret;
 use crate::adapter::{ClusterId, ErrorKind, GroupId, Host, HostConfig, Method, Serde, member_of};
-use crate::shared::cluster::{
-    MINUTE, Node, URL, WAIT, address, bind, config, put, settings, until,
-};
-use crate::shared::lines::Lines;
-use crate::shared::outages::{refused_write, status, until_reachable_is};
 use crate::store::Store;
 use crate::{Network, Raft, RaftNetwork, Types, log};
 use openraft::network::RPCOption;
@@ -103,9 +102,7 @@ async fn with_old(settings: HostConfig, old: &Stuck) -> Node {
 
 /// Returns settings with a secret, and with TLS that trusts only its own new certificate.
 fn guarded(settings: HostConfig, folder: &tempfile::TempDir, secret: &str) -> HostConfig {
-    let mut tls = TlsConfig::self_signed(folder.path(), &["127.0.0.1"], 1).unwrap();
-    (tls.ca, tls.check_servers) = (Some(tls.certificate.certificate.clone()), true);
-    with_secret(settings.tls(Tls::new(tls).unwrap()), secret)
+    with_secret(settings.tls(Tls::new(trusting_itself(folder)).unwrap()), secret)
 }
 
 fn with_secret(settings: HostConfig, secret: &str) -> HostConfig {
@@ -237,12 +234,11 @@ async fn a_forwarder_tells_that_its_leader_refuses_it() {
     let first = |secret| Host::bind(with_secret(settings(0), secret), port.address()).unwrap();
     let [second, third] = [1, 2].map(|id| bind(with_secret(settings(id), "right")));
     let hosts = [first("right"), second, third];
-    let nodes = crate::shared::cluster::group(&hosts, 0, 0).await;
+    let nodes = super::cluster::group(&hosts, 0, 0).await;
     nodes[0].stop().await;
     let _other = first("wrong");
-    let hasty = nodes[1].forwarder.clone().with_timeout(Duration::from_millis(100));
     until(async || {
-        let error = hasty.write(put("color", "blue")).await.unwrap_err();
+        let error = nodes[1].failed_write(100).await;
         (error.kind() == ErrorKind::Refused).ok_or(error)
     })
     .await;

@@ -1,9 +1,9 @@
 //! TLS is never silently off.
 
 use super::cluster::{MINUTE, bind, group, settings, was_dialed};
-use crate::Network;
 use crate::adapter::tls::{Tls, TlsConfig};
 use crate::adapter::{ErrorKind, GroupId, Host, Serde};
+use crate::{Network, RaftNetwork as _};
 use openraft::network::RPCOption;
 use openraft::raft::VoteRequest;
 use openraft::{BasicNode, RaftNetworkFactory, Vote};
@@ -11,17 +11,17 @@ use std::net::TcpListener;
 use tempfile::TempDir;
 
 /// Returns settings that trust only their own certificate.
-fn certificate() -> (TempDir, TlsConfig) {
-    let folder = TempDir::new().unwrap();
+pub(super) fn trusting_itself(folder: &TempDir) -> TlsConfig {
     let mut config = TlsConfig::self_signed(folder.path(), &["127.0.0.1"], 1).unwrap();
     (config.ca, config.check_servers) = (Some(config.certificate.certificate.clone()), true);
-    (folder, config)
+    config
 }
 
 #[tokio::test]
 async fn an_address_without_a_scheme_has_the_tls_of_the_host() {
-    let (_folder, config) = certificate();
-    let hosts = [0, 1].map(|id| bind(settings(id).tls(Tls::new(config.clone()).unwrap())));
+    let folder = TempDir::new().unwrap();
+    let tls = Tls::new(trusting_itself(&folder)).unwrap();
+    let hosts = [0, 1].map(|id| bind(settings(id).tls(tls.clone())));
     assert!(hosts[0].url().is_tls());
     let nodes = group(&hosts, 0, 0).await;
     nodes[1].put("color", "blue").await;
@@ -30,11 +30,9 @@ async fn an_address_without_a_scheme_has_the_tls_of_the_host() {
 
 #[tokio::test]
 async fn an_address_whose_scheme_does_not_fit_the_host_is_never_dialed() {
-    use crate::RaftNetwork as _;
-
-    let (_folder, config) = certificate();
+    let folder = TempDir::new().unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let with_tls = settings(1).tls(Tls::new(config).unwrap());
+    let with_tls = settings(1).tls(Tls::new(trusting_itself(&folder)).unwrap());
     for (settings, scheme) in [(with_tls, "http"), (settings(1), "https")] {
         let url = format!("{scheme}://{}", listener.local_addr().unwrap());
         let error = Host::bind(settings.clone().address(&url), "127.0.0.1:0").unwrap_err();
@@ -57,7 +55,8 @@ async fn an_address_whose_scheme_does_not_fit_the_host_is_never_dialed() {
 
 #[tokio::test]
 async fn a_host_refuses_tls_that_trusts_nobody() {
-    let (_folder, mut config) = certificate();
+    let folder = TempDir::new().unwrap();
+    let mut config = trusting_itself(&folder);
     config.ca = None;
     let error = Host::bind(settings(1).tls(Tls::new(config).unwrap()), "127.0.0.1:0").unwrap_err();
     assert!(error.to_string().contains("TlsConfig::ca"), "{error}");

@@ -1,11 +1,40 @@
 //! Large entries on a slow or a dead link.
 
+use super::cluster::Node;
 use super::simulated::{MS, cluster, start};
 use crate::adapter::Serde;
+use futures_util::future::join_all;
 use openraft::Config;
 use raftwire::transport::StreamKind;
 use raftwire_testkit::links::Links;
+use std::time::Duration;
 use tokio::time::{Instant, sleep};
+
+#[tokio::test(start_paused = true)]
+async fn large_entries_are_sent_once_and_cause_no_election() {
+    let fast = [(1000, 1, 5 << 20), (100, 1, 16 << 20), (100, 1, 1 << 20), (100, 20, 300_000)];
+    let slow = [(4, 1, 3 << 20), (1, 1, 200_000), (1, 1, 30_000)];
+    for (megabits, count, bytes) in fast.into_iter().chain(slow) {
+        let links = Links::new(megabits, MS);
+        let nodes = cluster(&links, 3, Serde).await;
+        let (term, begin, before) = (nodes[0].term().await, Instant::now(), links.sent_bytes(1));
+        let write = async |key: usize| nodes[0].write(&key.to_string(), &"v".repeat(bytes)).await;
+        join_all((0..count).map(write)).await;
+        let index = nodes[0].write("small", "v").await;
+        for node in &nodes {
+            node.applied(index).await;
+            assert!(node.pairs().len() == count + 1 && node.pairs() == nodes[0].pairs());
+            assert_eq!(node.term().await, term, "{megabits} Mbit/s");
+        }
+        let (least, time) = (2 * count * bytes, begin.elapsed());
+        let on_the_link = Duration::from_micros(8 * least as u64) / megabits;
+        assert!(time < on_the_link * 3 / 2, "{time:?} at {megabits} Mbit/s");
+        sleep(2000 * MS).await;
+        let sent = links.sent_bytes(1) - before;
+        assert!(sent < least + least / 8, "{sent} bytes at {megabits} Mbit/s");
+        join_all(nodes.iter().map(Node::stop)).await;
+    }
+}
 
 #[tokio::test(start_paused = true)]
 async fn a_new_node_gets_a_large_entry_once() {

@@ -1,8 +1,25 @@
-//! The commands of the tests' state machines. Each adapter's `store` includes this module.
+//! The state of the tests, and its commands. Each adapter's `store` includes this module.
 
 #![allow(unreachable_pub, reason = "the documentation uses the module too")]
 
+use raftwire_openraft_core::{Format, Serde};
+use raftwire_services::State;
 use std::collections::BTreeMap;
+
+#[derive(Clone, Default)]
+pub struct Pairs {
+    pub pairs: BTreeMap<String, String>,
+}
+
+impl State for Pairs {
+    fn to_snapshot(&self) -> Vec<u8> {
+        Serde::encode(&self.pairs).unwrap().into()
+    }
+
+    fn restore(&mut self, snapshot: &[u8]) {
+        self.pairs = Serde::decode(snapshot.to_vec().into()).unwrap();
+    }
+}
 
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub enum Command {
