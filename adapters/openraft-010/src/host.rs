@@ -17,6 +17,7 @@ impl Host {
             write: None,
             check: None,
             is_bytes: true,
+            always_decodes: true,
             encode: |command: &C::D| Ok(command.as_ref().clone()),
             decode: |bytes| Ok(bytes.into()),
         };

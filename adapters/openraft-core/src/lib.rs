@@ -29,7 +29,7 @@
 //! | a value that is not `Bytes`, even a `Vec<u8>` | whenever it is encoded or decoded | A [`Format`] only borrows the value that it encodes, and a decoded value owns its memory. |
 //! | a field of type `Bytes` | whenever [`Prost`] decodes it | A small field would keep its whole command alive. |
 //! | a command that is not `Bytes`, by encoding and decoding | before a `Forwarder` writes it | An entry that the leader cannot send would cause an election. |
-//! | a command in the format `Serde`, `Postcard` or [`Prost`], by decoding | once for all followers, when the leader sends it | `client_write` checks nothing, and the followers must apply the leader's command. |
+//! | a command in any format but [`Raw`], by decoding | once for all followers, when the leader sends it | `client_write` checks nothing, and the followers must apply the leader's command. |
 //! | a command of up to 4 KiB, in the same way | again if [`Packing`] joins it with others | Commands that pass the check alone may fail together. |
 //! | an encoded command for the leader | if its format writes into a pooled buffer | A slow call would occupy that buffer. Copies of up to 2 KiB share an allocation. |
 //! | a forwarded response | always, at the leader | The answer of a call is one buffer, which also holds the log id. |

@@ -151,8 +151,8 @@ async fn a_command_that_cannot_be_encoded_or_decoded_is_an_error_that_names_the_
                 .ok_or_else(|| "too hard".into())
         }
 
-        fn decode(bytes: Bytes) -> Result<Command, BoxError> {
-            Serde::decode(bytes)
+        fn decode(_: Bytes) -> Result<Command, BoxError> {
+            Ok(Command::Clear)
         }
     }
 

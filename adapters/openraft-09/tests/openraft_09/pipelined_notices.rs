@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 const ROUND_TRIP: Duration = Duration::from_millis(40);
 
 async fn pipelined(links: &Links, count: u64) -> Vec<Node> {
-    let network = |host: &Host| host.network_with(GroupId(0), Serde).with_pipelined_notices();
+    let network = |_, host: &Host| host.network_with(GroupId(0), Serde).with_pipelined_notices();
     cluster_with(links, count, network).await
 }
 

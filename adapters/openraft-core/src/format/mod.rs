@@ -32,7 +32,7 @@ pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 /// [`Raw`], [`Prost`], `Serde` and `Postcard` are ready-made. For another format, implement this trait on a type without fields.
 /// All nodes of a group must use the same format.
 ///
-/// The network sees no loss in a format of your own. So let `encode` fail for a value that `decode` would change, and let
+/// The network sends nothing that `decode` refuses, but it sees no loss in a format of your own. So let `encode` fail for a value that `decode` would change, and let
 /// `decode` fail for an unknown field.
 #[diagnostic::on_unimplemented(
     message = "the format `{Self}` cannot encode `{T}`",
@@ -70,6 +70,10 @@ pub trait Format<T> {
     /// Whether the value is its own encoding, so that `encode` copies nothing.
     #[doc(hidden)]
     const IS_BYTES: bool = false;
+
+    /// Whether `decode` takes all that `encode` writes, so that the sender need not try it.
+    #[doc(hidden)]
+    const ALWAYS_DECODES: bool = Self::IS_BYTES;
 }
 
 /// A value that was encoded, and decoded again.
@@ -94,6 +98,7 @@ pub struct Coder<T> {
     pub write: Option<Write<T>>,
     pub check: Option<Check<T>>,
     pub is_bytes: bool,
+    pub always_decodes: bool,
 }
 
 impl<T> Coder<T> {
@@ -105,6 +110,7 @@ impl<T> Coder<T> {
             write: F::WRITE,
             check: F::CHECK,
             is_bytes: F::IS_BYTES,
+            always_decodes: F::ALWAYS_DECODES,
         }
     }
 
@@ -128,11 +134,20 @@ impl<T> Coder<T> {
     ///
     /// The format cannot encode the value, or the value would arrive changed.
     pub fn encode_checked(&self, value: &T) -> Result<Bytes, BoxError> {
-        let Some(check) = self.check else { return (self.encode)(value) };
+        let Some(check) = self.check else { return self.decodable((self.encode)(value)?) };
         // Do not use a spare buffer, because the call may hold the bytes for a long time.
         let mut bytes = BytesMut::with_capacity(128);
         check(value, &mut bytes)?;
         Ok(bytes.freeze())
+    }
+
+    /// Returns `bytes` if the format can decode them. A format without a check may write what no node can read.
+    #[inline]
+    fn decodable(&self, bytes: Bytes) -> Result<Bytes, BoxError> {
+        if !self.always_decodes {
+            (self.decode)(bytes.clone())?;
+        }
+        Ok(bytes)
     }
 
     /// Runs [`for_leader`](Self::for_leader) and [`at_leader`](Self::at_leader) using a spare buffer.
@@ -187,6 +202,8 @@ pub struct Raw;
 macro_rules! raw {
     ($($type:ty),*: |$value:ident| $encode:expr, |$bytes:ident| $decode:expr) => {$(
         impl Format<$type> for Raw {
+            const ALWAYS_DECODES: bool = true;
+
             fn encode($value: &$type) -> Result<Bytes, BoxError> {
                 Ok($encode)
             }

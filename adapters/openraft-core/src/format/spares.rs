@@ -95,7 +95,10 @@ impl<T> CommandEncoder<'_, T> {
     /// Encodes a command, unless it would arrive changed.
     #[inline]
     pub(crate) fn encode_checked(&mut self, command: &T) -> Result<Bytes, BoxError> {
-        if self.coder.check.is_some() { Ok(self.check(command)?.0) } else { self.encode(command) }
+        if self.coder.check.is_some() {
+            return Ok(self.check(command)?.0);
+        }
+        self.encode(command).and_then(|bytes| self.coder.decodable(bytes))
     }
 
     /// Encodes a command, and decodes it again.
@@ -159,6 +162,7 @@ mod tests {
         decode: Ok,
         check: None,
         is_bytes: false,
+        always_decodes: true,
         write: Some(|value, buffer| {
             let (first, second) = value.split_at(value.len() / 2);
             buffer.extend_from_slice(first);

@@ -85,6 +85,33 @@ async fn an_unchecked_command_that_would_change_does_not_commit_and_the_group_go
     }
 }
 
+/// An application's own format, which cannot decode the `Clear` that it writes.
+#[derive(Clone, Copy)]
+pub(super) struct WithoutClear;
+
+impl Format<Command> for WithoutClear {
+    fn encode(command: &Command) -> Result<Bytes, BoxError> {
+        Serde::encode(command)
+    }
+
+    fn decode(bytes: Bytes) -> Result<Command, BoxError> {
+        match Serde::decode(bytes)? {
+            Command::Clear => Err("not this one".into()),
+            command => Ok(command),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_group_goes_on_after_an_unchecked_command_that_an_own_format_cannot_decode() {
+    let nodes = cluster(&Links::new(1000, MS), 3, WithoutClear).await;
+    let written = timeout(MINUTE, nodes[0].raft.client_write(Command::Clear)).await;
+    written.expect("another leader replaces the entry").unwrap_err();
+    for node in &nodes {
+        node.put("color", "blue").await;
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_learner_gets_no_command_that_would_change() {
     let links = Links::new(1000, MS);

@@ -1,8 +1,9 @@
 //! Linearizable reads after a restart or a change of the leader, and under load.
 
 use super::cluster::{Node, group, heartbeat, host};
-use super::simulated::{MS, cluster};
-use crate::adapter::{BoxError, Format, Serde};
+use super::commands::WithoutClear;
+use super::simulated::{MS, cluster, cluster_with};
+use crate::adapter::{GroupId, Host, Serde};
 use crate::store::{Command, Store};
 use bytes::Bytes;
 use openraft::RaftSnapshotBuilder;
@@ -38,23 +39,6 @@ async fn a_leader_that_restarts_alone_serves_reads() {
     assert_eq!(node.get("color").await.unwrap(), "blue");
 }
 
-/// No follower takes a `Clear`, nor any entry after it.
-#[derive(Clone, Copy)]
-struct WithoutClear;
-
-impl Format<Command> for WithoutClear {
-    fn encode(command: &Command) -> Result<Bytes, BoxError> {
-        Serde::encode(command)
-    }
-
-    fn decode(bytes: Bytes) -> Result<Command, BoxError> {
-        match Serde::decode(bytes)? {
-            Command::Clear => Err("not this one".into()),
-            command => Ok(command),
-        }
-    }
-}
-
 /// Begins a read on the second node, and stops the leader while that read waits for entries.
 async fn read_while_the_leader_stops(nodes: &[Node]) {
     let stopping = async {
@@ -69,7 +53,12 @@ async fn read_while_the_leader_stops(nodes: &[Node]) {
 
 #[tokio::test(start_paused = true)]
 async fn a_read_succeeds_although_the_entries_of_its_leader_are_replaced() {
-    let nodes = cluster(&Links::new(1000, MS), 3, WithoutClear).await;
+    // No follower takes a `Clear`, nor any entry after it.
+    let network = |id, host: &Host| match id {
+        1 => host.network_with(GroupId(0), Serde),
+        _ => host.network_with(GroupId(0), WithoutClear),
+    };
+    let nodes = cluster_with(&Links::new(1000, MS), 3, network).await;
     nodes[1..].iter().for_each(|node| node.raft.runtime_config().elect(false));
     nodes[0].put("color", "blue").await;
     for raft in std::iter::repeat_n(nodes[0].raft.clone(), 20) {

@@ -59,18 +59,18 @@ pub(crate) async fn cluster(
     count: u64,
     format: impl Format<Command> + Copy,
 ) -> Vec<Node> {
-    cluster_with(links, count, |host| host.network_with(GroupId(0), format)).await
+    cluster_with(links, count, |_, host| host.network_with(GroupId(0), format)).await
 }
 
 pub(crate) async fn cluster_with(
     links: &Links,
     count: u64,
-    network: impl Fn(&Host) -> Network,
+    network: impl Fn(u64, &Host) -> Network,
 ) -> Vec<Node> {
     let mut nodes = Vec::new();
     for id in 1..=count {
         let host = host(links, id);
-        let (network, config) = (network(&host), Config::default());
+        let (network, config) = (network(id, &host), Config::default());
         nodes.push(Node::on(id, &host, network, config, log(), Store::default()).await);
     }
     nodes[0].found_up_to(count).await;
