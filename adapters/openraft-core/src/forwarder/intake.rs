@@ -7,6 +7,7 @@
 use super::line::{Checked, Command, Target};
 use super::{Local, NotWritten, Shared, Written, catch_panic, detach};
 use crate::format::SPARES;
+use crate::host::groups::OpenWrite;
 use crate::mutex::lock;
 use crate::wire::forwarded::Answer;
 use crate::wire::one_line;
@@ -38,11 +39,14 @@ pub(super) enum Owner<R: Release> {
 }
 
 /// The write of another node. Dropping it fails the call.
-pub(super) struct Remote(pub(super) Option<Call>);
+pub(super) struct Remote {
+    pub(super) call: Option<Call>,
+    pub(super) _open: OpenWrite,
+}
 
 impl Drop for Remote {
     fn drop(&mut self) {
-        self.0.take().inspect(|call| call.answer(Err("its forwarder has stopped".to_owned())));
+        self.call.take().inspect(|call| call.answer(Err("its forwarder has stopped".to_owned())));
     }
 }
 
@@ -125,7 +129,7 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
     fn is_wanted(&self, owner: &Owner<R>) -> bool {
         match owner {
             Owner::Own(number, _) => lock(&self.line).command(*number).is_some(),
-            Owner::Remote(Remote(call)) => call.as_ref().is_some_and(Call::is_open),
+            Owner::Remote(Remote { call, .. }) => call.as_ref().is_some_and(Call::is_open),
         }
     }
 
@@ -155,7 +159,7 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
                     Some(Command::Encoded(bytes)) => bytes.clone(),
                     None => return Err("its caller has gone".into()),
                 },
-                Owner::Remote(Remote(call)) => {
+                Owner::Remote(Remote { call, .. }) => {
                     call.as_ref().ok_or("it has an answer")?.request.clone()
                 }
             };
@@ -177,7 +181,7 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
             Owner::Own(number, _) => return self.written(number, written),
             Owner::Remote(remote) => remote,
         };
-        let Some(call) = remote.0.take() else { return };
+        let Some(call) = remote.call.take() else { return };
         let answer = self.encode_answer(&written);
         let Some(length) = answer.as_ref().ok().map(Bytes::len).filter(|it| call.is_congested(*it))
         else {

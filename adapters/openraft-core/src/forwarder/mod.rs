@@ -18,7 +18,7 @@ use crate::error::{Error, ErrorKind};
 use crate::format::{BoxError, Coder};
 use crate::group::link::Link;
 use crate::group::replica::Route;
-use crate::host::groups::{BoxFuture, Forwarded};
+use crate::host::groups::{BoxFuture, Forwarded, OpenWrite};
 use crate::mutex::lock;
 use crate::wire::forwarded::{Answer, READ, ReadMark};
 use crate::wire::id::member;
@@ -176,7 +176,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
         host.runtime.spawn(line::run(Arc::downgrade(&shared), local.clone(), woken));
         host.runtime.spawn(intake::run(Arc::downgrade(&shared), local, requests));
         if let Some(group) = lock(&host.groups.all).get_mut(group) {
-            group.forwarded = Some(shared.clone());
+            group.forward_to(shared.clone(), &host.runtime);
         }
         Self { shared, timeout: TIMEOUT }
     }
@@ -411,8 +411,9 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
 }
 
 impl<R: Release, T: Send + 'static> Forwarded for Shared<R, T> {
-    fn write(&self, call: Call) {
-        let _ = self.intake.send(Request { owner: Owner::Remote(Remote(Some(call))), copy: None });
+    fn write(&self, call: Call, open: OpenWrite) {
+        let owner = Owner::Remote(Remote { call: Some(call), _open: open });
+        let _ = self.intake.send(Request { owner, copy: None });
     }
 
     fn read(&self) -> BoxFuture<'_, Bytes> {

@@ -99,7 +99,7 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
         }
         // The requests are no longer needed, and the commit may take long.
         for (owner, _) in &mut all {
-            if let Owner::Remote(Remote(Some(call))) = owner {
+            if let Owner::Remote(Remote { call: Some(call), .. }) = owner {
                 call.request = Bytes::new();
             }
         }

@@ -101,7 +101,7 @@ impl<R: Release> Link<R> {
         });
         host.close_inbox(group);
         let calls = link.calls.clone();
-        lock(&host.groups.all).insert(group, Group { calls, inbox: group, forwarded: None });
+        lock(&host.groups.all).insert(group, Group::new(calls, group));
         // This ends the snapshots that arrive for the earlier network.
         host.router.remove(group);
         host.router.insert(group, Arc::new(Idle::until_served(link.clone())));

@@ -9,23 +9,48 @@ use std::collections::HashMap;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
 
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// The leader's side of a forwarder.
 pub(crate) trait Forwarded: Send + Sync {
-    /// Takes the write of another node, and answers it later.
-    fn write(&self, call: Call);
+    /// Takes the write of another node, and answers it later. It keeps `open` until then.
+    fn write(&self, call: Call, open: OpenWrite);
 
     fn read(&self) -> BoxFuture<'_, Bytes>;
 }
+
+/// Counts a write of another node, until it is dropped.
+pub(crate) type OpenWrite = watch::Receiver<()>;
 
 pub(crate) struct Group {
     pub(crate) calls: Arc<Calls>,
     /// The group of the transport in which requests arrive. Only a replica has its own.
     pub(crate) inbox: GroupId,
-    /// Takes the writes and reads of other nodes.
-    pub(crate) forwarded: Option<Arc<dyn Forwarded>>,
+    /// Takes the writes and reads of other nodes. The sender makes each [`OpenWrite`].
+    forwarded: Option<(Arc<dyn Forwarded>, watch::Sender<()>)>,
+    /// Each task keeps an earlier forwarder until it has answered its writes. The tasks end with the group.
+    replaced: JoinSet<()>,
+}
+
+impl Group {
+    pub(crate) fn new(calls: Arc<Calls>, inbox: GroupId) -> Self {
+        Self { calls, inbox, forwarded: None, replaced: JoinSet::new() }
+    }
+
+    pub(crate) fn forward_to(&mut self, forwarded: Arc<dyn Forwarded>, runtime: &Handle) {
+        while self.replaced.try_join_next().is_some() {}
+        if let Some((old, writes)) = self.forwarded.replace((forwarded, watch::Sender::new(()))) {
+            let keep = async move {
+                writes.closed().await;
+                drop(old);
+            };
+            self.replaced.spawn_on(keep, runtime);
+        }
+    }
 }
 
 #[derive(Default)]
@@ -37,11 +62,16 @@ pub(crate) struct Groups {
 
 impl Groups {
     /// Returns the forwarder of the node with this inbox, or why there is none.
-    pub(crate) fn forwarded(&self, inbox: GroupId) -> Result<Arc<dyn Forwarded>, String> {
+    pub(crate) fn forwarded(
+        &self,
+        inbox: GroupId,
+    ) -> Result<(Arc<dyn Forwarded>, OpenWrite), String> {
         let group = lock(&self.inboxes).get(&inbox).copied().unwrap_or(inbox);
         match lock(&self.all).get(&group) {
             Some(Group { inbox: other, .. }) if *other != inbox => Err(no_replica(group)),
-            Some(Group { forwarded: Some(forwarded), .. }) => Ok(forwarded.clone()),
+            Some(Group { forwarded: Some((it, writes)), .. }) => {
+                Ok((it.clone(), writes.subscribe()))
+            }
             _ => Err(format!("group {} has not called Network::forwarder", group.0)),
         }
     }

@@ -123,6 +123,34 @@ async fn a_write_on_a_leader_without_a_quorum_times_out_and_may_have_run() {
     assert_eq!(error.kind(), ErrorKind::Timeout);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_replaced_forwarder_answers_its_writes_unless_the_host_stops() {
+    for stops in [false, true] {
+        let links = Links::new(1000, MS);
+        let mut nodes = cluster(&links, 2, Serde).await;
+        let (mut leader, follower) = (nodes.remove(0), nodes.remove(0));
+        follower.put("color", "red").await;
+        // The leader has the next write in its log, but cannot commit it.
+        links.hold(1, 2);
+        let replace = async {
+            sleep(20 * MS).await;
+            leader.forwarder = leader.network.forwarder(&leader.raft, Serde);
+            sleep(20 * MS).await;
+            if !stops {
+                links.release(1, 2);
+                return Some(leader);
+            }
+            leader.host.abort();
+            let state = std::sync::Arc::downgrade(&leader.store.0);
+            drop(leader);
+            until(async || state.upgrade().map_or(Ok(()), |_| Err("the raft lives"))).await;
+            None
+        };
+        let (written, _) = tokio::join!(follower.forwarder.write(put("color", "blue")), replace);
+        assert_eq!(written.is_err(), stops, "{written:?}");
+    }
+}
+
 /// Begins a write of each size, with this pause between them. Returns their indexes.
 async fn in_a_row(node: &Node, sizes: &[usize], pause: Duration) -> Vec<Result<u64, Error>> {
     join_all((0..).zip(sizes).map(async |(number, size)| {
