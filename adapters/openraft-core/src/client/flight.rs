@@ -99,6 +99,10 @@ impl<R: Release> Flight<R> {
         let (prev, entries) = (append.prev.cloned(), append.entries);
         let empty = Append { entries: &[], ..append };
         let encoded = target.link.encode_append(message_type, append);
+        // The error would end the call, and the leader would miss the answers for the earlier entries.
+        if encoded.is_err() && !self.is_empty() {
+            return Ok(None);
+        }
         let Encoded { message, count, bytes } =
             encoded.map_err(|it| target.refused(it)).inspect_err(|it| target.warn(it))?;
         let is_matched = target.is_matched.load(Relaxed);

@@ -122,7 +122,7 @@ impl<R: Release> Link<R> {
 
     /// Encodes an append or a heartbeat for one follower.
     ///
-    /// An entry that cannot be sent would stop all commits for good. So this leader then sends nothing more in its term.
+    /// An entry that cannot be sent would stop all commits for good. So in its term, this leader then sends only the entries before it.
     /// The followers elect another leader, which replaces the entry.
     pub fn encode_append(
         self: &Arc<Self>,
@@ -133,7 +133,9 @@ impl<R: Release> Link<R> {
         {
             let mut known = lock(&self.unsendable);
             known.take_if(|(led, _, entry)| *led != term || entry.index < committed);
-            if let Some((.., entry)) = known.as_ref().filter(|it| it.1 <= Instant::now()) {
+            if let Some((.., entry)) = known.as_ref().filter(|it| it.1 <= Instant::now())
+                && (append.entries.is_empty() || next_index::<R>(append.prev) >= entry.index)
+            {
                 return Err(entry.clone().into());
             }
         }

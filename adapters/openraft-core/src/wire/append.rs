@@ -126,7 +126,9 @@ impl<R: Release> Codec<R> {
         self.append_with(message_type, append, None, false)
     }
 
-    /// `is_checked` tells that the commands are known to arrive unchanged. An error of an entry is an [`Unsendable`].
+    /// `is_checked` tells that the commands are known to arrive unchanged.
+    ///
+    /// The message ends before an entry that cannot be sent. If that is the first one, the error is an [`Unsendable`].
     pub(crate) fn append_with(
         &self,
         message_type: MessageType,
@@ -150,8 +152,12 @@ impl<R: Release> Codec<R> {
                 })?)
             };
             let entry = match &mut recent {
-                Some(recent) => recent.take(&R::entry_id(entry), encode)?,
-                None => encode()?,
+                Some(recent) => recent.take(&R::entry_id(entry), encode),
+                None => encode(),
+            };
+            let entry = match entry {
+                Err(_) if !list.is_empty() => break,
+                entry => entry?,
             };
             bytes += ENTRY_BYTES + entry.data.as_ref().map_or(0, |data| data.len());
             list.push(entry);

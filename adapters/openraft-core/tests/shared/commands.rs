@@ -1,11 +1,12 @@
 //! A command arrives as it left, or is refused.
 
-use super::cluster::{MINUTE, Node, group, host};
+use super::cluster::{MINUTE, Node, group, host, put};
 use super::lines::Lines;
 use super::simulated::{MS, cluster};
 use crate::adapter::{BoxError, ErrorKind, Format, GroupId, Serde, member_of};
 use crate::store::{Command, Odd, Value};
 use bytes::{Bytes, BytesMut};
+use futures_util::future::join_all;
 use raftwire_openraft_core::internal::RoundTrip;
 use raftwire_testkit::links::Links;
 use std::cell::Cell;
@@ -81,6 +82,22 @@ async fn an_unchecked_command_that_would_change_does_not_commit_and_the_group_go
                 node.put("color", "blue").await;
                 assert_eq!(node.get("shown").await, None, "node {}", node.id);
             }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_commands_before_an_unchecked_one_that_would_change_commit_at_once() {
+    for count in [2, 3, 5] {
+        let nodes = cluster(&Links::new(1000, MS), count, Serde).await;
+        let good = ["a", "b", "c"].map(|key| put(key, "1"));
+        let all = good.into_iter().chain([Command::Show(Odd::Wide { number: 1 })]);
+        let written = join_all(all.map(|it| timeout(100 * MS, nodes[0].raft.client_write(it))));
+        let written = Vec::from_iter(written.await.iter().map(|it| matches!(it, Ok(Ok(_)))));
+        assert_eq!(written, [true, true, true, false], "{count} nodes");
+        if count > 2 {
+            sleep(5000 * MS).await;
+            assert!(nodes.iter().all(|node| node.pairs().keys().eq(["a", "b", "c"])));
         }
     }
 }
