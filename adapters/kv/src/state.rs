@@ -26,9 +26,12 @@ impl State {
     }
 }
 
-// openraft 0.10 needs this for its traces.
+// openraft 0.10 writes this text into its log lines, so it has no keys or values.
 impl fmt::Display for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{self:?}")
+        f.write_str(match self {
+            Self::Put { .. } => "put",
+            Self::Delete { .. } => "delete",
+        })
     }
 }

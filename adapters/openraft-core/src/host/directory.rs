@@ -88,6 +88,14 @@ impl Known {
         self.groups.values().any(|is_shared| *is_shared)
     }
 
+    /// Records why the address cannot be used. It warns once, because the transport never dials such an address.
+    fn set_fault(&mut self, member: MemberId, fault: Option<NoRoute>) {
+        if let (None, Some(NoRoute { kind: ErrorKind::Address, reason })) = (&self.fault, &fault) {
+            tracing::warn!(peer = member.0, ?reason, "cannot use the address of a node");
+        }
+        self.fault = fault;
+    }
+
     fn leave_old_addresses(&mut self) {
         self.urls.clear();
         self.news = News::Move;
@@ -198,7 +206,9 @@ impl Directory {
                 known.urls.insert(0, url);
                 (known.fault, known.news) = (None, known.news.max(News::Address));
             }
-            Err(fault) if known.urls.is_empty() => known.fault = Some(NoRoute::address(fault)),
+            Err(fault) if known.urls.is_empty() => {
+                known.set_fault(member, Some(NoRoute::address(fault)))
+            }
             _ => {}
         }
         // A wrong address in one group must not cut off the others.
@@ -252,7 +262,7 @@ impl Directory {
         known.is_remote = true;
         if !known.urls.is_empty() {
             let added = self.transport.add_remote(member, &known.urls);
-            known.fault = added.err().map(NoRoute::from);
+            known.set_fault(member, added.err().map(NoRoute::from));
         }
     }
 
@@ -270,7 +280,7 @@ impl Directory {
             _ => Some(self.transport.set_peer(member, &known.urls)),
         };
         if let Some(set) = set {
-            known.fault = set.err().map(NoRoute::from);
+            known.set_fault(member, set.err().map(NoRoute::from));
             self.transport.set_watched(member, !known.votes_in.is_empty());
         }
         let Some(fault) = &known.fault else { return Ok(()) };

@@ -76,8 +76,8 @@ impl Host {
         let address = listener.local_addr()?;
         let url =
             format!("http://{address}").parse().ok().filter(|_| !address.ip().is_unspecified());
-        let text = "other hosts cannot dial this address: use Host::start and set urls, \
-                    or Host::bind with HostConfig::address";
+        let text = "other hosts cannot dial this address: use Host::bind with HostConfig::address, \
+                    and with HostConfig::secret, tls or trusts_network";
         let mut config = HostConfig::new(&node, cluster).transport;
         config.urls = vec![url.ok_or(TransportError::Config(text))?];
         Self::start(config, Some(listener))

@@ -1,6 +1,7 @@
 //! TLS is never silently off.
 
 use super::cluster::{MINUTE, bind, group, settings, was_dialed};
+use super::lines::Lines;
 use crate::adapter::tls::{Tls, TlsConfig};
 use crate::adapter::{ErrorKind, GroupId, Host, Serde};
 use crate::{Network, RaftNetwork as _};
@@ -38,6 +39,7 @@ async fn an_address_whose_scheme_does_not_fit_the_host_is_never_dialed() {
         let error = Host::bind(settings.clone().address(&url), "127.0.0.1:0").unwrap_err();
         assert!(error.to_string().contains(&url), "{error}");
 
+        Lines::collect();
         let host = bind(settings);
         let mut network: Network = host.network_with(GroupId(0), Serde);
         let mut client = network.new_client(2, &BasicNode::new(&url)).await;
@@ -49,6 +51,8 @@ async fn an_address_whose_scheme_does_not_fit_the_host_is_never_dialed() {
         {
             assert!(error.contains(node) && error.contains(&url), "{error}");
         }
+        let warnings = Lines::count("cannot use the address of a node peer=2 ", &url);
+        assert_eq!(warnings, 1, "{}", Lines::text());
     }
     assert!(!was_dialed(&listener));
 }
