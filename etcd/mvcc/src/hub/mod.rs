@@ -9,7 +9,8 @@ use crate::unsaved::Unsaved;
 use bytes::Bytes;
 use interavl::IntervalTree;
 use prost::Message;
-use queue::Queue;
+use queue::{Client, Position, Queue, Reserve};
+use std::cmp::Reverse;
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
@@ -134,11 +135,13 @@ impl Hub {
         if self.keys.is_empty() && !has_ranges {
             return;
         }
+        let mut overdrawn = None;
         for change in changes.since(revision) {
             let Ok(pair) = KeyValue::decode(change.pair.clone()) else { continue };
             let event = event(&change, &pair.key);
             let mut push = |watcher: &Watcher| {
-                revision < watcher.start || watcher.queue.push(watcher.id, revision, &event, wakers)
+                revision < watcher.start
+                    || watcher.queue.push(watcher.id, revision, &event, wakers, &mut overdrawn)
             };
             if let Some(watchers) = self.keys.get_mut(&*pair.key) {
                 watchers.retain(&mut push);
@@ -159,6 +162,39 @@ impl Hub {
                     self.update_range(&edges, |watchers| watchers.retain(&mut push));
                 }
             }
+        }
+        if let Some(reserve) = overdrawn {
+            self.reclaim(&reserve, revision);
+        }
+    }
+
+    /// Drops events until the rest fit into the reserve. The clients that burden it most lose theirs first.
+    fn reclaim(&mut self, reserve: &Reserve, revision: i64) {
+        let mut users = reserve.users();
+        users.sort_by_cached_key(|queue| Reverse(queue.lock().burden(revision)));
+        for queue in users {
+            let mut bytes = reserve.overdrawn_bytes();
+            if bytes == 0 {
+                return;
+            }
+            let client = &mut *queue.lock();
+            while reserve.overdrawn_bytes() > 0 && client.reserved_bytes() > 0 {
+                self.drop_events(&queue, client, bytes.min(client.reserved_bytes()));
+                // Dropping an event frees nothing while another queue has it too.
+                bytes = bytes.saturating_mul(2);
+            }
+        }
+    }
+
+    /// Drops at least `bytes` of a client's newest events. Their watches must read them from the history.
+    pub(crate) fn drop_events(&mut self, queue: &Arc<Queue>, client: &mut Client, bytes: usize) {
+        for (id, revision) in client.drop_events(bytes) {
+            let Some(watch) = client.watches.get_mut(&id) else { continue };
+            if let Position::Live(_) = watch.position {
+                self.remove(&watch.range, queue, Some(id));
+            }
+            watch.position = Position::Behind(revision);
+            client.behind.insert(id);
         }
     }
 }

@@ -15,7 +15,7 @@ use std::task::Waker;
 /// full, although several queues may refer to the same event.
 const QUEUE_BYTES_MAX: usize = 4 << 20;
 
-/// A queue with fewer revisions than this may grow further, as long as the [`Reserve`] has room.
+/// A queue with fewer revisions than this may grow further, into the [`Reserve`].
 ///
 /// etcd queues 128 responses of any size for a stream, and has a few more in transit. The client gets them even after a compaction.
 const RESERVED_REVISIONS: usize = 136;
@@ -33,13 +33,38 @@ pub(crate) const NO_WATCH: i64 = -1;
 #[derive(Debug)]
 pub(crate) struct Queue(Mutex<Client>);
 
-/// The memory that all queues together may take beyond [`QUEUE_BYTES_MAX`] each.
+/// The memory that the events of all queues together may take beyond [`QUEUE_BYTES_MAX`] each.
+///
+/// The queue that overdraws it may belong to a client that reads well. So the hub chooses who must return memory.
 #[derive(Debug, Default)]
 pub(crate) struct Reserve {
     pub(crate) bytes_max: AtomicUsize,
     taken_bytes: AtomicUsize,
     /// The charge for the last large event. The hub gives an event to all its queues before it takes the next one.
     last: Mutex<Weak<Charge>>,
+    /// The queues that have ever used the reserve.
+    users: Mutex<Vec<Weak<Queue>>>,
+}
+
+impl Reserve {
+    /// Returns by how much the queues exceed the reserve.
+    pub(super) fn overdrawn_bytes(&self) -> usize {
+        self.taken_bytes.load(Relaxed).saturating_sub(self.bytes_max.load(Relaxed))
+    }
+
+    pub(super) fn users(&self) -> Vec<Arc<Queue>> {
+        lock(&self.users).iter().filter_map(Weak::upgrade).collect()
+    }
+
+    fn add_user(&self, queue: &Arc<Queue>) {
+        let mut users = lock(&self.users);
+        if users.len() == users.capacity() {
+            users.retain(|user| user.strong_count() > 0);
+            let count = users.len();
+            users.reserve(count);
+        }
+        users.push(Arc::downgrade(queue));
+    }
 }
 
 /// Counts a large event against the reserve, once for all queues that refer to it.
@@ -60,15 +85,17 @@ impl Drop for Charge {
 #[derive(Debug, Default)]
 struct Share {
     reserve: Arc<Reserve>,
-    /// The large events, oldest first, and their size.
-    charges: VecDeque<Arc<Charge>>,
+    /// Whether the queue is among the users of the reserve.
+    is_listed: bool,
+    /// The large events with their revisions, oldest first, and their size.
+    charges: VecDeque<(i64, Arc<Charge>)>,
     charged_bytes: usize,
     /// The bytes that the queue has taken from the reserve, not counting `charges`.
     bytes: usize,
 }
 
 impl Share {
-    fn charge(&mut self, pair: &Bytes) {
+    fn charge(&mut self, revision: i64, pair: &Bytes) {
         let mut last = lock(&self.reserve.last);
         let shared = last.upgrade().filter(|it| it.pair.as_ptr_range() == pair.as_ptr_range());
         let charge = shared.unwrap_or_else(|| {
@@ -76,15 +103,22 @@ impl Share {
             Arc::new(Charge { reserve: self.reserve.clone(), pair: pair.clone() })
         });
         *last = Arc::downgrade(&charge);
-        self.charges.push_back(charge);
+        self.charges.push_back((revision, charge));
         self.charged_bytes += pair.len();
+    }
+
+    /// Releases the large events from a revision on.
+    fn release_from(&mut self, first: i64) {
+        while let Some((_, newest)) = self.charges.pop_back_if(|(revision, _)| *revision >= first) {
+            self.charged_bytes -= newest.pair.len();
+        }
     }
 
     /// Grows or shrinks this share of the reserve to match the size of the queue.
     fn fit(&mut self, queue_bytes: usize) {
         let excess = queue_bytes.saturating_sub(QUEUE_BYTES_MAX);
         while self.charged_bytes > excess
-            && let Some(oldest) = self.charges.pop_front()
+            && let Some((_, oldest)) = self.charges.pop_front()
         {
             self.charged_bytes -= oldest.pair.len();
         }
@@ -96,16 +130,9 @@ impl Share {
         }
     }
 
-    /// Returns the size of this share. Returns 0 if all queues together exceed the reserve by more than an eighth.
-    /// One very large revision can cause that.
-    fn covered_bytes(&self) -> usize {
-        let Reserve { bytes_max, taken_bytes, .. } = &*self.reserve;
-        let is_overdrawn = taken_bytes.load(Relaxed) > bytes_max.load(Relaxed) / 8 * 9;
-        if is_overdrawn { 0 } else { self.bytes + self.charged_bytes }
-    }
-
+    /// Returns whether there is a reserve at all.
     fn may_grow(&self) -> bool {
-        self.reserve.taken_bytes.load(Relaxed) < self.reserve.bytes_max.load(Relaxed)
+        self.reserve.bytes_max.load(Relaxed) > 0
     }
 }
 
@@ -130,8 +157,9 @@ pub(crate) struct Client {
     /// Whether a request for progress waits for the watches that are behind.
     pub(crate) wants_progress: bool,
     items: VecDeque<Item>,
-    /// The size of all items.
+    /// The size of all items, and that of the responses among them.
     bytes: usize,
+    response_bytes: usize,
     share: Share,
     /// The value of `bytes` when the queue was last found to hold fewer than [`RESERVED_REVISIONS`] revisions.
     counted_bytes: usize,
@@ -140,6 +168,8 @@ pub(crate) struct Client {
     was_full: bool,
     /// Whether the client has asked for a response since the last call of `stalled_bytes`.
     has_popped: bool,
+    /// The revision of the store when the client last asked for a response.
+    popped_at: i64,
     pub(crate) waker: Option<Waker>,
 }
 
@@ -203,7 +233,13 @@ pub(crate) enum Popped {
 
 impl Queue {
     pub(crate) fn new(reserve: Arc<Reserve>) -> Self {
-        let share = Share { reserve, charges: VecDeque::new(), charged_bytes: 0, bytes: 0 };
+        let share = Share {
+            reserve,
+            is_listed: false,
+            charges: VecDeque::new(),
+            charged_bytes: 0,
+            bytes: 0,
+        };
         Self(Mutex::new(Client { share, ..Client::default() }))
     }
 
@@ -212,13 +248,14 @@ impl Queue {
     }
 
     /// Queues an event for a live watch. If the queue is full, the watch falls behind, and this
-    /// returns `false`.
+    /// returns `false`. Sets `overdrawn` if the event exceeds the reserve.
     pub(super) fn push(
-        &self,
+        self: &Arc<Self>,
         watch: i64,
         revision: i64,
         event: &Event,
         wakers: &mut Vec<Waker>,
+        overdrawn: &mut Option<Arc<Reserve>>,
     ) -> bool {
         let client = &mut *self.lock();
         // A watch gets all events of a revision from the queue, or all from the history.
@@ -234,10 +271,19 @@ impl Queue {
         }
         if !state.leaves_out.contains(event) {
             if event.kv.len() >= SHARED_BYTES_MIN && client.is_full() {
-                client.share.charge(&event.kv);
+                client.share.charge(revision, &event.kv);
             }
             client.push(Item::Change(Change { watch, revision, event: event.clone() }));
             wakers.extend(client.waker.take());
+            if client.reserved_bytes() > 0 && client.share.may_grow() {
+                let Share { reserve, is_listed, .. } = &mut client.share;
+                if !std::mem::replace(is_listed, true) {
+                    reserve.add_user(self);
+                }
+                if reserve.overdrawn_bytes() > 0 {
+                    overdrawn.get_or_insert_with(|| reserve.clone());
+                }
+            }
         }
         true
     }
@@ -274,14 +320,59 @@ impl Client {
         may_grow
     }
 
-    fn set_bytes(&mut self, bytes: usize) {
-        self.bytes = bytes;
-        self.share.fit(bytes);
+    /// Returns the size of the events that the history could replace. Only those count against limits that all streams share.
+    const fn change_bytes(&self) -> usize {
+        self.bytes - self.response_bytes
+    }
+
+    /// Returns how much of the queue the reserve covers.
+    pub(super) const fn reserved_bytes(&self) -> usize {
+        self.change_bytes().saturating_sub(QUEUE_BYTES_MAX)
+    }
+
+    /// Returns the size of the queued events, times the revisions for which the client has left them unread.
+    ///
+    /// Size alone would spare many clients that have stopped with shorter queues.
+    /// Age alone would spare one that has stopped later, with a much longer queue.
+    pub(super) fn burden(&self, revision: i64) -> u64 {
+        let first = self.changes().next().map_or(revision, |(change, _)| change.revision);
+        let age = revision.abs_diff(first.max(self.popped_at)) + 1;
+        age.saturating_mul(self.change_bytes() as u64)
+    }
+
+    /// Returns the queued events with their sizes.
+    fn changes(&self) -> impl DoubleEndedIterator<Item = (&Change, usize)> {
+        self.items.iter().filter_map(|item| match item {
+            Item::Change(change) => Some((change, item.bytes())),
+            Item::Response(_) => None,
+        })
+    }
+
+    fn fit_share(&mut self) {
+        self.share.fit(self.change_bytes());
+    }
+
+    fn count(&mut self, item: &Item) {
+        self.bytes += item.bytes();
+        self.response_bytes += item.response_bytes();
+        self.fit_share();
     }
 
     fn push(&mut self, item: Item) {
-        self.set_bytes(self.bytes + item.bytes());
+        self.count(&item);
         self.items.push_back(item);
+    }
+
+    fn retain(&mut self, mut keeps: impl FnMut(&Item) -> bool) {
+        self.items.retain(|item| {
+            let is_kept = keeps(item);
+            if !is_kept {
+                self.bytes -= item.bytes();
+                self.response_bytes -= item.response_bytes();
+            }
+            is_kept
+        });
+        self.fit_share();
     }
 
     pub(crate) fn respond(&mut self, response: WatchResponse) {
@@ -304,7 +395,7 @@ impl Client {
     pub(crate) fn respond_first(&mut self, responses: Vec<WatchResponse>) {
         for response in responses.into_iter().rev() {
             let item = Item::Response(Box::new(response));
-            self.set_bytes(self.bytes + item.bytes());
+            self.count(&item);
             self.items.push_front(item);
         }
     }
@@ -331,9 +422,7 @@ impl Client {
         // Clients ask for this often, and need only the last answer.
         if let Some(Item::Response(last)) = self.items.back_mut()
             && last.watch_id == watch
-            && last.events.is_empty()
-            && !last.created
-            && !last.canceled
+            && is_progress(last)
         {
             **last = response;
             return;
@@ -345,7 +434,7 @@ impl Client {
     pub(crate) fn pop(&mut self, revision: i64) -> Option<Popped> {
         let mut changes: Vec<Change> = Vec::new();
         let mut bytes = 0;
-        self.has_popped = true;
+        (self.has_popped, self.popped_at) = (true, revision);
         while let Some(item) = self.items.front() {
             match (item, changes.last()) {
                 (Item::Response(_), Some(_)) => break,
@@ -362,13 +451,15 @@ impl Client {
             match self.items.pop_front() {
                 Some(Item::Change(change)) => changes.push(change),
                 Some(Item::Response(response)) => {
-                    self.set_bytes(self.bytes - bytes);
+                    self.bytes -= bytes;
+                    self.response_bytes -= bytes;
                     return Some(Popped::Response(response));
                 }
                 None => {}
             }
         }
-        self.set_bytes(self.bytes - bytes);
+        self.bytes -= bytes;
+        self.fit_share();
         if self.items.is_empty() {
             // Most watches are idle most of the time.
             self.items = VecDeque::new();
@@ -376,42 +467,55 @@ impl Client {
         (!changes.is_empty()).then_some(Popped::Changes(changes))
     }
 
-    /// Returns the size of the queue beyond what the reserve covers, or 0 if the client has asked for a response since the last call.
+    /// Returns the size of the queued events outside the reserve, or 0 if the client has asked for a response since the last call.
     pub(crate) fn stalled_bytes(&mut self) -> usize {
         if std::mem::take(&mut self.has_popped) {
             0
         } else {
-            self.bytes - self.share.covered_bytes()
+            self.change_bytes() - self.reserved_bytes()
         }
     }
 
-    /// Drops the events after the last response. Returns the first dropped revision of each watch.
-    ///
-    /// Events before a response stay, because it may tell the client that it has got them.
-    pub(crate) fn drop_events(&mut self) -> BTreeMap<i64, i64> {
-        let mut dropped = BTreeMap::new();
-        while let Some(item @ Item::Change(Change { watch, revision, .. })) = self.items.back() {
-            self.bytes -= item.bytes();
-            dropped.insert(*watch, *revision);
-            self.items.pop_back();
+    /// Drops the events of the last revisions, at least `bytes` of them. Returns the first dropped revision of each watch.
+    pub(super) fn drop_events(&mut self, bytes: usize) -> BTreeMap<i64, i64> {
+        let (mut first, mut found) = (i64::MAX, 0);
+        for (change, size) in self.changes().rev() {
+            (first, found) = (change.revision, found + size);
+            if found >= bytes {
+                break;
+            }
         }
-        self.share.fit(self.bytes);
+        self.share.release_from(first);
+        let (mut dropped, mut wants_progress) = (BTreeMap::new(), self.wants_progress);
+        self.retain(|item| match item {
+            Item::Change(change) if change.revision >= first => {
+                dropped.entry(change.watch).or_insert(change.revision);
+                false
+            }
+            // A report of progress would tell the client that it has got the dropped events.
+            Item::Response(response) if is_progress(response) && !dropped.is_empty() => {
+                wants_progress |= response.watch_id == NO_WATCH;
+                response.watch_id != NO_WATCH && !dropped.contains_key(&response.watch_id)
+            }
+            _ => true,
+        });
+        self.wants_progress = wants_progress;
         self.items.shrink_to_fit();
         dropped
     }
 
-    /// Removes a watch and its queued events.
-    pub(crate) fn remove(&mut self, id: i64) -> Option<Box<Watch>> {
-        self.behind.remove(&id);
-        self.items.retain(|item| match item {
-            Item::Change(change) if change.watch == id => {
-                self.bytes -= item.bytes();
-                false
-            }
-            _ => true,
+    /// Removes watches and their queued events. The ids must be in ascending order.
+    pub(crate) fn remove(&mut self, ids: &[i64]) -> Vec<(i64, Box<Watch>)> {
+        let stays = |id| ids.binary_search(&id).is_err();
+        self.retain(|item| match item {
+            Item::Change(change) => stays(change.watch),
+            Item::Response(response) => response.events.is_empty() || stays(response.watch_id),
         });
-        self.share.fit(self.bytes);
-        self.watches.remove(&id)
+        let remove = |id: &i64| {
+            self.behind.remove(id);
+            self.watches.remove_entry(id)
+        };
+        ids.iter().filter_map(remove).collect()
     }
 
     /// Returns the number of queued events.
@@ -445,7 +549,15 @@ impl Watch {
 /// The size from which a response has no events of further revisions.
 pub(crate) const RESPONSE_BYTES: usize = 1 << 20;
 
+fn is_progress(response: &WatchResponse) -> bool {
+    response.events.is_empty() && !response.created && !response.canceled
+}
+
 impl Item {
+    fn response_bytes(&self) -> usize {
+        if matches!(self, Self::Response(_)) { self.bytes() } else { 0 }
+    }
+
     fn bytes(&self) -> usize {
         EVENT_BYTES
             + match self {

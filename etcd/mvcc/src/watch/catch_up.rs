@@ -85,10 +85,11 @@ impl WatchStream {
             self.advance(&readers, history.next, None);
             self.pace.finish(step, history.next);
         }
-        let readers = readers.into_iter().filter(|reader| !reader.events.is_empty());
-        let responses =
-            readers.map(|reader| with_events(reader.id, reader.revision, reader.events));
-        self.queue.lock().respond_first(responses.collect());
+        let mut client = self.queue.lock();
+        // A watch may have lost its right during the read. A new watch with its id must not get these events.
+        readers.retain(|reader| !reader.events.is_empty() && client.watch_of(reader).is_some());
+        let responses = readers.into_iter().map(|it| with_events(it.id, it.revision, it.events));
+        client.respond_first(responses.collect());
         Ok(true)
     }
 
@@ -189,7 +190,7 @@ impl Client {
         if self.watch_of(reader).is_none() {
             return;
         }
-        self.remove(reader.id);
+        self.remove(&[reader.id]);
         self.respond(WatchResponse {
             // etcd has no revision here either.
             header: ResponseHeader::at(0),

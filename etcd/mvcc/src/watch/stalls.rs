@@ -1,7 +1,6 @@
 //! Frees the memory of the watches whose client does not read.
 
 use super::stream::WatchStream;
-use crate::hub::queue::Position;
 
 impl WatchStream {
     /// Returns the size of the queued events, or 0 if the client has read since the last call.
@@ -12,16 +11,7 @@ impl WatchStream {
 
     /// Drops the queued events. The watches read them from the history when the client goes on.
     pub fn drop_events(&self) {
-        self.update(|_, hub, client| {
-            for (id, revision) in client.drop_events() {
-                let Some(watch) = client.watches.get_mut(&id) else { continue };
-                if let Position::Live(_) = watch.position {
-                    hub.remove(&watch.range, &self.queue, Some(id));
-                }
-                watch.position = Position::Behind(revision);
-                client.behind.insert(id);
-            }
-        });
+        self.update(|_, hub, client| hub.drop_events(&self.queue, client, usize::MAX));
     }
 }
 
@@ -68,5 +58,19 @@ mod tests {
             put("a");
             assert_eq!(events(&stalled), [(0, 13), (1, 13)]);
         }
+    }
+
+    #[test]
+    fn a_report_of_progress_waits_for_the_dropped_events() {
+        let store = empty_store();
+        let stream = store.watch_stream();
+        stream.create(&WatchCreateRequest { key: "a".into(), ..Default::default() });
+        assert_eq!(events(&stream), []);
+        put(&store, "a", 10);
+        stream.request_progress();
+        stream.drop_events();
+        assert_eq!(stream.load(), [1, 1, 0]);
+        let responses = std::iter::from_fn(|| stream.next().unwrap());
+        assert!(responses.map(|it| (it.watch_id, it.events.len())).eq([(0, 1), (-1, 0)]));
     }
 }

@@ -91,16 +91,38 @@ impl WatchStream {
 
     /// Cancels a watch. The client gets a response if the watch exists.
     pub fn cancel(&self, id: i64) {
+        self.update(|state, hub, client| self.end(state, hub, client, &[id], ""));
+    }
+
+    /// Cancels the watches for which `is_allowed` returns false, and drops their queued events.
+    ///
+    /// The function gets the `key` and the `range_end` of each watch. It must not call the store.
+    pub fn cancel_unless(&self, is_allowed: impl Fn(&[u8], &[u8]) -> bool, reason: &str) {
         self.update(|state, hub, client| {
-            let Some(watch) = client.remove(id) else { return };
+            let is_denied = |KeyRange { start, end }: &KeyRange<Arc<[u8]>>| match end {
+                End::Single => !is_allowed(start, b""),
+                End::Before(end) => !is_allowed(start, end),
+                End::Open => !is_allowed(start, b"\0"),
+            };
+            let denied = client.watches.iter().filter(|(_, watch)| is_denied(&watch.range));
+            let ids: Vec<_> = denied.map(|(id, _)| *id).collect();
+            if !ids.is_empty() {
+                self.end(state, hub, client, &ids, reason);
+            }
+        });
+    }
+
+    fn end(&self, state: &State, hub: &mut Hub, client: &mut Client, ids: &[i64], reason: &str) {
+        for (id, watch) in client.remove(ids) {
             hub.remove(&watch.range, &self.queue, Some(id));
             client.respond(WatchResponse {
                 header: ResponseHeader::at(state.revision),
                 watch_id: id,
                 canceled: true,
+                cancel_reason: reason.into(),
                 ..WatchResponse::default()
             });
-        });
+        }
     }
 
     /// Tells the client the current revision, after all events up to there.
@@ -154,6 +176,12 @@ impl WatchStream {
     pub fn load(&self) -> [usize; 3] {
         let client = self.queue.lock();
         [client.watches.len(), client.behind.len(), client.events()]
+    }
+
+    /// Returns whether the stream has any watch.
+    #[must_use]
+    pub fn has_watches(&self) -> bool {
+        !self.queue.lock().watches.is_empty()
     }
 
     /// Returns whether the client should read before it sends further requests.

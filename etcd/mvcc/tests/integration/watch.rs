@@ -119,7 +119,7 @@ fn paused_clients_keep_as_many_large_events_as_in_etcd_while_the_reserve_lasts()
     };
     assert_eq!(kept(1, 40, 500_000), 40);
     assert_eq!(kept(4, 40, 500_000), 40, "an event counts once for all clients");
-    assert_eq!(kept(1, 80, 500_000), (34_usize << 20).div_ceil(500_000), "the reserve is used up");
+    assert_eq!(kept(1, 80, 500_000), (34 << 20) / 500_000, "the reserve is used up");
     assert_eq!(kept(1, 60, 500_000), 60, "streams that end return their shares");
     assert_eq!(kept(1, 200, 100_000), 136);
 }

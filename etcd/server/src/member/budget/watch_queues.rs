@@ -7,6 +7,8 @@ use crate::member::{Member, run_blocking};
 use crate::metrics::WatchLoad;
 use raftwire_mvcc::WatchStream;
 use std::cmp::Reverse;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 use tracing::warn;
@@ -26,6 +28,8 @@ pub(crate) struct WatchQueues {
 struct Queue {
     stream: Weak<WatchStream>,
     remote: Remote,
+    /// How many checks in a row have found the stream stalled.
+    stalls: Arc<AtomicU64>,
 }
 
 impl WatchQueues {
@@ -34,7 +38,11 @@ impl WatchQueues {
     }
 
     pub(crate) fn add(&self, stream: &Arc<WatchStream>, remote: Remote) {
-        self.streams().push(Queue { stream: Arc::downgrade(stream), remote });
+        self.streams().push(Queue {
+            stream: Arc::downgrade(stream),
+            remote,
+            stalls: Arc::default(),
+        });
     }
 
     pub(crate) fn load(&self) -> WatchLoad {
@@ -62,32 +70,34 @@ impl WatchQueues {
         }
     }
 
-    /// Drops the events of the longest stalled queues, until the others fit into the limit.
+    /// Drops the events of the clients that have not read for the longest time, until the others fit into the limit.
     fn check(&self) {
         let mut streams = self.streams();
         streams.retain(|queue| queue.stream.strong_count() > 0);
         // New streams must not wait for the check.
         let all = streams.clone();
         drop(streams);
-        let measure = |Queue { stream, remote }| {
+        let measure = |Queue { stream, remote, stalls }| {
             let stream = stream.upgrade()?;
-            Some((stream.stalled_bytes(), stream, remote)).filter(|(bytes, ..)| *bytes > 0)
+            let bytes = stream.stalled_bytes();
+            let count = if bytes > 0 { stalls.load(Relaxed) + 1 } else { 0 };
+            stalls.store(count, Relaxed);
+            (bytes > 0).then_some((bytes, count, stream, remote))
         };
         let mut stalled: Vec<_> = all.into_iter().filter_map(measure).collect();
         let queued_bytes: usize = stalled.iter().map(|(bytes, ..)| bytes).sum();
         if queued_bytes <= self.bytes_max {
             return;
         }
-        stalled.sort_by_key(|(bytes, ..)| Reverse(*bytes));
+        stalled.sort_by_key(|(bytes, stalls, ..)| Reverse((*stalls, *bytes)));
         let (mut left, mut first) = (queued_bytes, None);
-        for (bytes, stream, remote) in &stalled {
+        for (bytes, _, stream, remote) in &stalled {
             if left <= self.bytes_max {
                 break;
             }
             stream.drop_events();
-            let freed = bytes.saturating_sub(stream.stalled_bytes());
-            left -= freed;
-            first = first.or_else(|| (freed > 0).then_some(remote));
+            left -= bytes;
+            first = first.or(Some(remote));
         }
         if let Some(remote) = first {
             warn!(
@@ -133,6 +143,81 @@ mod tests {
         for stream in streams {
             let responses = std::iter::from_fn(|| stream.next().unwrap());
             assert_eq!(responses.map(|it| it.events.len()).sum::<usize>(), 100);
+        }
+    }
+
+    /// A store with watches of single keys, and the limits of a member divided by four.
+    struct Scene {
+        store: Store,
+        queues: WatchQueues,
+    }
+
+    impl Scene {
+        fn new() -> Self {
+            let file = Box::new(tempfile::tempfile().unwrap());
+            let database = Database::with_file(file, &Default::default()).unwrap();
+            let store = Store::open(database, Default::default()).unwrap();
+            store.set_watch_reserve(32 << 20);
+            Self { store, queues: WatchQueues::new(32 << 20) }
+        }
+
+        fn watch(&self, key: &str) -> Arc<WatchStream> {
+            let stream = Arc::new(self.store.watch_stream());
+            self.queues.add(&stream, Remote(None));
+            stream.create(&WatchCreateRequest { key: key.to_owned().into(), ..Default::default() });
+            assert!(stream.next().unwrap().unwrap().created);
+            stream
+        }
+
+        /// Writes values of 1 MB.
+        fn put(&self, key: &str, count: usize) {
+            let (key, value) = (key.to_owned().into(), vec![0; 1_000_000].into());
+            let put = PutRequest { key, value, ..Default::default() };
+            (0..count).for_each(|_| _ = self.store.put(&put).unwrap());
+        }
+
+        /// Lets the client of a stream go on after a compaction. Returns how many events it gets.
+        fn resume(&self, stream: &WatchStream) -> usize {
+            (0..2).for_each(|_| self.queues.check());
+            self.store.put(&PutRequest { key: "none".into(), ..Default::default() }).unwrap();
+            self.store.compact(self.store.revision()).unwrap();
+            std::iter::from_fn(|| stream.next().unwrap()).map(|it| it.events.len()).sum()
+        }
+    }
+
+    #[test]
+    fn a_client_that_has_stopped_reading_leaves_the_reserve_to_one_that_pauses() {
+        for (key, early_puts) in [("b", 0), ("b", 5), ("b", 10), ("a", 0)] {
+            let scene = Scene::new();
+            let stopped = scene.watch("a");
+            let early = (key == "b").then(|| scene.watch(key));
+            scene.put(key, early_puts);
+            scene.put("a", 50);
+            // A response at the end of the queue must not keep the events before it.
+            stopped.create(&WatchCreateRequest { key: "c".into(), ..Default::default() });
+            let paused = early.unwrap_or_else(|| scene.watch(key));
+            scene.put(key, 10 - early_puts);
+            let events = stopped.load()[2] + paused.load()[2];
+            assert_eq!(scene.resume(&paused), 10, "{key} {early_puts}");
+            assert!(events <= 2 * 4 + 34, "{events} MB are queued");
+        }
+    }
+
+    #[test]
+    fn many_clients_that_have_stopped_reading_pay_although_their_queues_are_shorter() {
+        // The first clients fill the reserve, and the others the limit for stalled streams.
+        for (clients, puts) in [(8, 8), (16, 2)] {
+            let scene = Scene::new();
+            let stopped = (0..clients).map(|number| {
+                let stream = scene.watch(&number.to_string());
+                scene.put(&number.to_string(), puts);
+                stream
+            });
+            let _stopped: Vec<_> = stopped.collect();
+            (0..3).for_each(|_| scene.queues.check());
+            let paused = scene.watch("b");
+            scene.put("b", 10);
+            assert_eq!(scene.resume(&paused), 10, "{clients} clients");
         }
     }
 
