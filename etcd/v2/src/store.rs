@@ -7,7 +7,7 @@ use crate::history::History;
 use crate::request::{Method, Request};
 use crate::stats::Stats;
 use crate::tree::{NODE_BYTES, Node, Tree};
-use crate::watch::{Watcher, Watchers};
+use crate::watch::{Right, Watcher, Watchers};
 use crate::{AUTH, KEYS, json, path};
 use std::sync::Arc;
 
@@ -187,6 +187,26 @@ impl Store {
             Some(event) => Watcher::of_past(event.clone(), request.is_stream, self.index),
             None => self.watchers.add((*path).into(), request, self.index),
         })
+    }
+
+    /// Lets a watcher end with the first change of users or roles after which `is_allowed` returns false.
+    ///
+    /// The watcher still gets the events from before that change.
+    pub fn watch_while(
+        &mut self,
+        watcher: &Watcher,
+        is_allowed: impl Fn(&Self) -> bool + Send + Sync + 'static,
+    ) {
+        self.watchers.require(watcher, Right(Box::new(is_allowed)));
+    }
+
+    /// Ends the watchers that have lost their rights by a change of `path`.
+    pub(crate) fn review_watchers(&mut self, path: &[u8]) {
+        if path::below(AUTH.as_bytes(), path).is_some() {
+            let mut watchers = std::mem::take(&mut self.watchers);
+            watchers.review(self);
+            self.watchers = watchers;
+        }
     }
 
     /// Ends a watcher. It may have ended already, or belong to another store.

@@ -4,8 +4,10 @@ use crate::event::Event;
 use crate::history::EVENTS_MAX;
 use crate::path;
 use crate::request::Request;
+use crate::store::Store;
 use crate::tree::{Node, Text};
 use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
@@ -73,6 +75,16 @@ struct Subscriber {
     is_recursive: bool,
     is_stream: bool,
     since: u64,
+    right: Option<Right>,
+}
+
+/// Returns whether the users and roles in a store allow a watcher.
+pub(crate) struct Right(pub(crate) Box<dyn Fn(&Store) -> bool + Send + Sync>);
+
+impl fmt::Debug for Right {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Right")
+    }
 }
 
 impl Subscriber {
@@ -126,6 +138,7 @@ impl Watchers {
             is_recursive: *is_recursive,
             is_stream: *is_stream,
             since: *since,
+            right: None,
         };
         self.all.entry(path.clone()).or_default().insert(Arc::as_ptr(&inbox).addr(), subscriber);
         Watcher { path, start_index, inbox }
@@ -133,6 +146,21 @@ impl Watchers {
 
     pub(crate) fn remove(&mut self, watcher: &Watcher) {
         self.change(&watcher.path, |same| drop(same.remove(&Arc::as_ptr(&watcher.inbox).addr())));
+    }
+
+    pub(crate) fn require(&mut self, watcher: &Watcher, right: Right) {
+        let (same, id) = (self.all.get_mut(&watcher.path), Arc::as_ptr(&watcher.inbox).addr());
+        if let Some(subscriber) = same.and_then(|same| same.get_mut(&id)) {
+            subscriber.right = Some(right);
+        }
+    }
+
+    /// Ends the watchers that the users and roles in `store` do not allow.
+    pub(crate) fn review(&mut self, store: &Store) {
+        self.all.retain(|_, same| {
+            same.retain(|_, it| it.right.as_ref().is_none_or(|Right(allows)| allows(store)));
+            !same.is_empty()
+        });
     }
 
     pub(crate) fn count(&self) -> usize {

@@ -65,6 +65,9 @@ impl Store {
             _ => self.delete(write),
         };
         self.stats.count(action, outcome.as_ref().err().map(|error| error.code));
+        if outcome.is_ok() {
+            self.review_watchers(&path);
+        }
         Some(outcome)
     }
 

@@ -4,7 +4,7 @@ use super::call::Call;
 use super::form::{Form, clean_with_slash};
 use super::response::{self, ETCD_INDEX, JSON, RAFT_INDEX, RAFT_TERM};
 use crate::member::v2::unix_nanos;
-use crate::service::v2::{Answer, Failure};
+use crate::service::v2::{Answer, Failure, WatchRight, unauthorized};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use http_body_util::StreamBody;
@@ -46,13 +46,15 @@ async fn try_answer(call: &mut Call<'_>, key: &[u8]) -> Result<Response<Body>, F
     drop(form);
     v2.member.check_sound()?;
     let writes = !matches!(*verb, Verb::GET | Verb::HEAD);
-    if v2.has_auth()
+    let has_auth = v2.has_auth();
+    if has_auth
         && !Box::pin(v2.may_access(call.credentials, &key, writes, request.is_recursive)).await
     {
-        return Err(Error::new(Code::Unauthorized, "Insufficient credentials").into());
+        return Err(unauthorized());
     }
     let (mut response, index) = if request.waits && !request.needs_quorum {
-        let (index, lines) = v2.watch(&request)?;
+        let right = WatchRight::new(call.credentials, has_auth, &key, request.is_recursive);
+        let (index, lines) = v2.watch(&request, right)?;
         let body = StreamBody::new(lines.map(|line| Ok::<_, Infallible>(Frame::data(line))));
         let mut response = response::new(200, Some(JSON), Body::new(body));
         response.extensions_mut().insert(Subscription);

@@ -1,10 +1,12 @@
 //! Finds the user of a request of the v2 API, and checks the rights.
 
 use super::V2;
-use super::accounts::{ROOT, Role, User};
-use super::auth::{GUEST, Source};
+use super::accounts::{ROOT, Role, User, from_json};
+use super::auth::{GUEST, ROLES, Source, USERS, is_name, is_on};
 use crate::auth::login::{self, LOGGED_CHARS_MAX};
 use base64::prelude::{BASE64_STANDARD, Engine};
+use raftwire_v2::Store;
+use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -22,6 +24,52 @@ pub(crate) struct Credentials<'a> {
     /// The common name of the client's certificate, if that stands for a user.
     pub(crate) common_name: Option<&'a str>,
     pub(crate) last_password: &'a LastPassword,
+}
+
+/// What a watcher needs of the users and roles, for as long as it runs.
+pub(crate) struct WatchRight {
+    /// The user of the password, or else the common name of the certificate. It is empty for a guest.
+    name: Box<str>,
+    has_password: bool,
+    key: Box<[u8]>,
+    is_recursive: bool,
+}
+
+impl WatchRight {
+    /// `is_verified` says that [`V2::may_access`] has accepted the credentials. Otherwise a password names nobody.
+    pub(crate) fn new(
+        credentials: Credentials<'_>,
+        is_verified: bool,
+        key: &[u8],
+        is_recursive: bool,
+    ) -> Self {
+        let user = basic(credentials.authorization).filter(|_| is_verified).map(|(name, _)| name);
+        let name = user.as_deref().or(credentials.common_name).unwrap_or_default().into();
+        Self { name, has_password: user.is_some(), key: key.into(), is_recursive }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.name.len() + self.key.len()
+    }
+
+    /// Decides as [`V2::may_access`] does. It counts no reads, because etcd makes none here.
+    pub(super) fn holds(&self, store: &Store) -> bool {
+        let allows = |role: &str, is_recursive| {
+            let role = match role {
+                ROOT => Some(Role::with_all_keys(ROOT)),
+                _ => stored::<Role>(store, ROLES, role),
+            };
+            role.is_some_and(|role| role.allows(&self.key, false, is_recursive))
+        };
+        match stored::<User>(store, USERS, &self.name) {
+            None if self.has_password => false,
+            _ if !is_on(store) => true,
+            None => allows(GUEST, false),
+            Some(user) => BTreeSet::from_iter(user.with_own_role().roles())
+                .into_iter()
+                .any(|role| allows(role, self.is_recursive)),
+        }
+    }
 }
 
 impl LastPassword {
@@ -69,13 +117,8 @@ impl V2 {
         if credentials.authorization.is_empty() {
             return self.user(credentials.common_name?, Source::Memory).await.ok();
         }
-        let (scheme, encoded) = credentials.authorization.split_at_checked(b"Basic ".len())?;
-        let pair = BASE64_STANDARD
-            .decode(encoded)
-            .ok()
-            .filter(|_| scheme.eq_ignore_ascii_case(b"Basic "))?;
-        let mut parts = pair.splitn(2, |byte| *byte == b':');
-        let (name, password) = (str::from_utf8(parts.next()?).ok()?, parts.next()?);
+        let (name, password) = basic(credentials.authorization)?;
+        let (name, password) = (name.as_str(), password.as_slice());
         let user = self.user(name, Source::Memory).await.ok()?;
         let digest = Some(
             Sha256::new().chain_update(&user.password).chain_update(password).finalize().into(),
@@ -91,4 +134,19 @@ impl V2 {
         *credentials.last_password.lock() = digest;
         Some(user)
     }
+}
+
+/// Returns the name and the password in the field `Authorization`.
+fn basic(authorization: &[u8]) -> Option<(String, Vec<u8>)> {
+    let (scheme, encoded) = authorization.split_at_checked(b"Basic ".len())?;
+    let pair =
+        BASE64_STANDARD.decode(encoded).ok().filter(|_| scheme.eq_ignore_ascii_case(b"Basic "))?;
+    let mut parts = pair.splitn(2, |byte| *byte == b':');
+    Some((str::from_utf8(parts.next()?).ok()?.to_owned(), parts.next()?.to_vec()))
+}
+
+/// Reads a user or a role.
+fn stored<T: DeserializeOwned + Default>(store: &Store, dir: &str, name: &str) -> Option<T> {
+    let path = is_name(name).then(|| format!("{dir}{name}"))?;
+    from_json(store.value(path.as_bytes())?).ok()
 }

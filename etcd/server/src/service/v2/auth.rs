@@ -203,8 +203,7 @@ impl V2 {
         name: &str,
         source: Source,
     ) -> Result<Option<T>, Failure> {
-        // Otherwise a name such as `../../1/key` would make any key of a client a user.
-        if matches!(name, "" | "." | "..") || name.contains('/') {
+        if !is_name(name) {
             return Ok(None);
         }
         let request = Request::new(Method::QuorumGet, format!("{dir}{name}"));
@@ -251,6 +250,11 @@ impl V2 {
         }
         self.propose(request.into()).await.map(drop)
     }
+}
+
+/// Returns whether a name stays in its directory. Otherwise `../../1/key` would make any key of a client a user.
+pub(super) fn is_name(name: &str) -> bool {
+    !matches!(name, "" | "." | "..") && !name.contains('/')
 }
 
 fn check_not_root(role: &str) -> Result<(), Failure> {

@@ -1,6 +1,6 @@
 //! Reads, writes and watches the keys of the v2 API.
 
-use super::{Failure, V2};
+use super::{Failure, V2, WatchRight};
 use crate::error::Error;
 use crate::member::v2::unix_nanos;
 use crate::member::{Member, Permit};
@@ -107,14 +107,25 @@ impl V2 {
     }
 
     /// Starts a watcher. Returns the index of the store, and a line of JSON for each event.
+    ///
+    /// The response ends when the watcher loses its right. The client's next request then gets the refusal.
     pub(crate) fn watch(
         &self,
         request: &Request,
+        right: WatchRight,
     ) -> Result<(u64, impl Stream<Item = Bytes> + use<>), Failure> {
-        let permit = self.member.budgets.lasting_bytes.try_take(WATCHER_BYTES + request.path.len());
+        let bytes = WATCHER_BYTES + request.path.len() + right.bytes();
+        let permit = self.member.budgets.lasting_bytes.try_take(bytes);
         let (member, _permit) = (self.member.clone(), permit.ok_or(Error::TooManyRequests)?);
         self.member.counters.v2_watches.inc();
-        let watcher = self.store().watch(request)?;
+        let mut store = self.store();
+        // The users may have changed since the check of the credentials.
+        if !right.holds(&store) {
+            return Err(unauthorized());
+        }
+        let watcher = store.watch(request)?;
+        store.watch_while(&watcher, move |store| right.holds(store));
+        drop(store);
         let (index, watch) = (watcher.start_index(), Watch { member, watcher, _permit });
         let events = stream::poll_fn(move |context| {
             let Watch { member, watcher, .. } = &watch;
@@ -126,4 +137,9 @@ impl V2 {
         });
         Ok((index, events.map(|event| event.shared_json())))
     }
+}
+
+/// Returns the refusal of a request whose user lacks the right to its key.
+pub(crate) fn unauthorized() -> Failure {
+    raftwire_v2::Error::new(Code::Unauthorized, "Insufficient credentials").into()
 }

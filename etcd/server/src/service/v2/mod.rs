@@ -18,9 +18,9 @@ mod listing;
 mod members;
 mod pending;
 
-pub(crate) use access::{Credentials, LastPassword};
+pub(crate) use access::{Credentials, LastPassword, WatchRight};
 pub(crate) use accounts::from_json;
-pub(crate) use keys::Answer;
+pub(crate) use keys::{Answer, unauthorized};
 
 use super::cluster::Cluster;
 use crate::error::Error;

@@ -4,7 +4,9 @@ use super::{FORM, JSON, ask, basic, dump, index, insist, must, restart};
 use crate::gateway::errors::add_root;
 use crate::gateway::web::Web;
 use crate::support::Program::Raftwire;
-use crate::support::{Cluster, Site, check_dir, http_status, tls_flags, until, until_true};
+use crate::support::{Cluster, Site, check_dir, http_status, soon, tls_flags, until, until_true};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
 use raftwire::tls::Tls;
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::snap;
@@ -182,6 +184,47 @@ fn no_path_and_no_name_leaves_its_directory() {
         assert_eq!(response.status(), status, "{user}");
     }
     assert_eq!(ask(&site, "PUT /v2/keys/0/members/1f/attributes", "value={}").status(), 400);
+}
+
+#[test]
+fn a_watcher_ends_with_its_right() {
+    let site = alone(&[]);
+    let (web, root) = (Web::of(&site), basic("root:p"));
+    let as_root = |line: &str, (kind, body): ((&str, &str), &str)| {
+        let response = web.ask(line, &[kind, ("authorization", &root)], body);
+        assert!(response.status().is_success(), "{line}: {response:?}");
+    };
+    let change = |path: &str, json: Value| {
+        as_root(&format!("PUT /v2/auth/{path}"), (JSON, &json.to_string()));
+    };
+    let watch = |fields: &[(&str, &str)]| {
+        let line = "GET /v2/keys/a?wait=true&stream=true";
+        let response = soon(web.send(line, fields, tonic::body::Body::empty()));
+        assert_eq!(response.status(), 200);
+        response.into_body()
+    };
+    // Writes the key, and returns which watchers get the event.
+    let write = |watchers: &mut [Incoming]| {
+        as_root("PUT /v2/keys/a", (FORM, "value=v"));
+        watchers.iter_mut().map(|body| soon(body.frame()).is_some()).collect::<Vec<_>>()
+    };
+    let (all, none) = (json!({"kv": {"read": ["/*"]}}), json!({"kv": {"read": []}}));
+    change("users/root", json!({"user": "root", "password": "p"}));
+    change("roles/guest", json!({"role": "guest", "permissions": none}));
+    let names = ["ann", "bob", "cat", "dan"];
+    for name in names {
+        change(&format!("roles/{name}"), json!({"role": name, "permissions": all}));
+        change(&format!("users/{name}"), json!({"user": name, "password": "p", "roles": [name]}));
+    }
+    let mut guest = [watch(&[])];
+    as_root("PUT /v2/auth/enable", (JSON, ""));
+    let mut users = names.map(|name| watch(&[("authorization", &basic(&format!("{name}:p")))]));
+    as_root("DELETE /v2/auth/users/ann", (JSON, ""));
+    change("users/bob", json!({"user": "bob", "revoke": ["bob"]}));
+    change("roles/cat", json!({"role": "cat", "revoke": all}));
+    change("users/dan", json!({"user": "dan", "password": "new"}));
+    assert_eq!(write(&mut users), [false, false, false, true]);
+    assert_eq!(write(&mut guest), [false]);
 }
 
 #[test]
