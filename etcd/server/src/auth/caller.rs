@@ -4,7 +4,7 @@ use super::jwt::Verified;
 use crate::config::values::auth::TokenKind;
 use crate::error::Error;
 use crate::member::{Member, Share};
-use crate::state::auth::Access;
+use crate::state::auth::{Access, Owner};
 use crate::state::{Cluster, User};
 use bytes::Bytes;
 use std::fmt;
@@ -183,10 +183,25 @@ impl Caller {
         if member.state().auth_revision().is_none() {
             return Ok(Allowed { auth_revision: None });
         }
-        let user = self.user(member)?;
-        let (name, revision) = user.as_ref().map_or(("", 0), |it| (&it.name, it.auth_revision));
-        member.cluster().auth.access(name.as_bytes(), revision).map_or(Ok(()), check)?;
+        let revision = check_user(member, self.user(member)?.as_ref(), check)?;
         Ok(Allowed { auth_revision: Some(revision) })
+    }
+
+    /// Does what [`check`](Self::check) does for a watch. Returns whose rights the watch needs from now on.
+    pub(crate) fn check_owner(
+        &self,
+        member: &Member,
+        check: impl FnOnce(Access<'_>) -> Result<(), Error>,
+    ) -> Result<Owner, Error> {
+        let user = self.user(member)?;
+        check_user(member, user.as_ref(), check)?;
+        Ok(match user {
+            None => Owner::Anonymous,
+            Some(User { name, .. }) if self.name.as_ref() == Some(&name) => {
+                Owner::Certificate(name)
+            }
+            Some(User { name, .. }) => Owner::Token(name),
+        })
     }
 
     /// Checks the caller before a method runs.
@@ -223,6 +238,17 @@ impl Allowed {
             Err(Error::OldAuthRevision)
         }
     }
+}
+
+/// Returns the revision at which the user was recognised.
+fn check_user(
+    member: &Member,
+    user: Option<&User>,
+    check: impl FnOnce(Access<'_>) -> Result<(), Error>,
+) -> Result<u64, Error> {
+    let (name, revision) = user.map_or(("", 0), |it| (&it.name, it.auth_revision));
+    member.cluster().auth.access(name.as_bytes(), revision).map_or(Ok(()), check)?;
+    Ok(revision)
 }
 
 fn password_of(cluster: &Cluster, name: &str) -> Option<Bytes> {

@@ -1,11 +1,13 @@
 //! Takes the responses of watches from the store. Another thread reads those that need the disk.
 
+use crate::auth::Caller;
 use crate::error::Error;
 use crate::member::{Member, Share};
+use crate::state::auth::{OwnedStream, Right};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use raftwire_mvcc::WatchStream;
-use raftwire_mvcc::messages::WatchResponse;
+use raftwire_mvcc::messages::{WatchCreateRequest, WatchResponse};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
@@ -20,7 +22,7 @@ const HISTORY_PAUSE: Duration = Duration::from_millis(1);
 pub(super) struct Events {
     member: Arc<Member>,
     share: Arc<Share>,
-    stream: Arc<WatchStream>,
+    stream: Arc<OwnedStream>,
     /// The pending read of events from the disk, or the pause after a large read.
     reading: Option<BoxFuture<'static, Result<Option<WatchResponse>, Error>>>,
     /// True if the watch stream has waited for the store's lock since it last read events.
@@ -32,12 +34,33 @@ impl Events {
     pub(super) fn new(member: Arc<Member>, share: Arc<Share>) -> Self {
         let stream = Arc::new(member.store().watch_stream());
         member.budgets.watch_queues.add(&stream, share.remote);
+        let stream = member.state().watch_streams.add(stream);
         Self { stream, member, share, reading: None, has_deferred: false }
     }
 
     /// Returns the watches, unless another thread reads for them.
     pub(super) fn watches(&self) -> Option<&WatchStream> {
-        self.reading.is_none().then_some(&self.stream)
+        self.reading.is_none().then_some(&self.stream.watches)
+    }
+
+    /// Creates a watch if the caller may read its keys. The watch is canceled when the caller loses that right.
+    pub(super) fn create(&self, caller: &Caller, watch: &WatchCreateRequest) -> Result<(), Error> {
+        let key: &[u8] = if watch.key.is_empty() { b"\0" } else { &watch.key };
+        self.stream.create(watch, || {
+            caller.check_owner(&self.member, |it| it.check(Right::Read, key, &watch.range_end))
+        })
+    }
+
+    /// Fails if a response says that a watch has lost its right, and no other watch is left.
+    ///
+    /// Go's client ignores the reason in such a response, but it reports the error of a stream.
+    pub(super) fn check_any_allowed(&self, response: &WatchResponse) -> Result<(), Error> {
+        let is_denial = !response.created && !response.cancel_reason.is_empty();
+        if is_denial && !self.stream.watches.has_watches() {
+            Err(self.stream.denial())
+        } else {
+            Ok(())
+        }
     }
 
     /// Pauses the watch stream while a slow write holds the store's lock.
@@ -67,7 +90,7 @@ impl Events {
                 self.reading = None;
                 break response?;
             }
-            if self.stream.take_pause() {
+            if self.stream.watches.take_pause() {
                 self.reading = Some(sleep(HISTORY_PAUSE).map(|()| Ok(None)).boxed());
                 continue;
             }
@@ -75,14 +98,14 @@ impl Events {
                 continue;
             }
             self.has_deferred = false;
-            if let response @ Some(_) = ready!(self.stream.poll_cached(context))? {
+            if let response @ Some(_) = ready!(self.stream.watches.poll_cached(context))? {
                 break response;
             }
             let (permits, stream) = (self.member.budgets.cold_reads.clone(), self.stream.clone());
             let share = self.share.clone();
             self.reading = Some(Box::pin(async move {
                 let _place = share.cold_reads.take(1).await;
-                Ok(permits.run(move || step(&stream)).await??)
+                Ok(permits.run(move || step(&stream.watches)).await??)
             }));
         };
         if let Some(response) = &mut response {

@@ -6,7 +6,7 @@ use crate::auth::Caller;
 use crate::error::Error;
 use crate::member::Member;
 use crate::messages::{WatchCancelRequest, WatchOperation, WatchRequest};
-use crate::state::auth::Right;
+use crate::state::auth::cancel_reason;
 use futures_util::{Stream, StreamExt};
 use raftwire_mvcc::messages::{WatchCreateRequest, WatchResponse};
 use std::pin::Pin;
@@ -28,7 +28,6 @@ impl Watch {
         progress.set_missed_tick_behavior(MissedTickBehavior::Delay);
         progress.reset();
         Watches {
-            member: self.member.clone(),
             caller: caller.clone(),
             requests,
             events: Events::new(self.member.clone(), caller.share.clone()),
@@ -38,22 +37,17 @@ impl Watch {
     }
 
     /// Creates a watch for another service, on a stream of its own.
+    ///
+    /// The watch is canceled if the caller loses the right to its keys.
     pub(super) fn watch_alone(
         &self,
         caller: &Caller,
         watch: &WatchCreateRequest,
     ) -> Result<Events, Error> {
-        check(&self.member, caller, watch)?;
         let events = Events::new(self.member.clone(), caller.share.clone());
-        events.watches().into_iter().for_each(|watches| watches.create(watch));
+        events.create(caller, watch)?;
         Ok(events)
     }
-}
-
-/// Fails unless the caller may read the keys of a watch. As in etcd, the watch then outlives that right.
-fn check(member: &Member, caller: &Caller, watch: &WatchCreateRequest) -> Result<(), Error> {
-    let key: &[u8] = if watch.key.is_empty() { b"\0" } else { &watch.key };
-    caller.check(member, |access| access.check(Right::Read, key, &watch.range_end)).map(drop)
 }
 
 /// The watches of one client.
@@ -61,7 +55,6 @@ fn check(member: &Member, caller: &Caller, watch: &WatchCreateRequest) -> Result
 /// The same task reads the requests and writes the responses. So a client that does not read cannot
 /// queue further requests.
 pub(super) struct Watches {
-    member: Arc<Member>,
     caller: Caller,
     requests: Requests<WatchRequest>,
     events: Events,
@@ -87,11 +80,8 @@ impl Watches {
             let Poll::Ready(Some(request)) = self.requests.poll_next_unpin(context) else { break };
             match request?.operation {
                 Some(WatchOperation::Create(create)) => {
-                    match check(&self.member, &self.caller, &create) {
-                        Ok(()) => watches.create(&create),
-                        // Go's client compares this text, and logs in again if the token is invalid.
-                        Err(error) => watches
-                            .refuse(format!("rpc error: code = {:?} desc = {error}", error.code())),
+                    if let Err(error) = self.events.create(&self.caller, &create) {
+                        watches.refuse(cancel_reason(&error));
                     }
                 }
                 Some(WatchOperation::Cancel(WatchCancelRequest { watch_id })) => {
@@ -121,7 +111,10 @@ impl Stream for Watches {
             }
             self.round = self.round.saturating_sub(1);
             match self.events.poll_step(context)? {
-                Poll::Ready(Some(response)) => return Poll::Ready(Some(Ok(response))),
+                Poll::Ready(Some(response)) => {
+                    self.events.check_any_allowed(&response)?;
+                    return Poll::Ready(Some(Ok(response)));
+                }
                 Poll::Ready(None) => self.round = 0,
                 Poll::Pending => {
                     self.round = 0;

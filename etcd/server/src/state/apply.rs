@@ -1,6 +1,6 @@
 //! Applies the entries of the log to the state.
 
-use super::auth::{AuthChange, Tokens};
+use super::auth::{AuthChange, OwnedStreams, Tokens};
 use super::checks::check_rights;
 use super::cluster::Cluster;
 use super::cluster_version::{ClusterVersion, Patch};
@@ -38,6 +38,7 @@ pub(crate) struct State {
     /// The file of the store.
     pub(crate) file: PathBuf,
     pub(crate) v2: V2Store,
+    pub(crate) watch_streams: OwnedStreams,
     cluster: RwLock<Arc<Cluster>>,
     /// Copies of what `cluster` has, so that a request needs no lock while there are no users and no alarms.
     auth_revision: AtomicU64,
@@ -67,6 +68,7 @@ impl State {
             store,
             file: file.to_owned(),
             v2: V2Store::default(),
+            watch_streams: OwnedStreams::default(),
             cluster: RwLock::new(Arc::new(cluster)),
             auth_revision: AtomicU64::default(),
             has_alarm: AtomicBool::default(),
@@ -85,11 +87,13 @@ impl State {
     /// Replaces the state with that in the store of a leader. Returns the old store.
     pub(crate) fn replace(&self, store: Store) -> io::Result<Store> {
         let new = Cluster::load(&store).map_err(|error| io_error(&self.file, &error))?;
+        let old = self.cluster();
         // This member has missed the entries that have ended some of the tokens.
-        if new.auth.revision != self.cluster().auth.revision {
+        if new.auth.revision != old.auth.revision {
             self.tokens().log_out_all();
         }
         self.change_cluster(|cluster| *cluster = new);
+        self.watch_streams.review(&self.cluster().auth, Some(&old.auth));
         Ok(self.store.replace(store))
     }
 
@@ -347,8 +351,12 @@ impl State {
                 }
                 _ => {}
             }
-            Ok(())
-        })
+            Ok::<_, Error>(())
+        })?;
+        if change.may_take_rights() {
+            self.watch_streams.review(&self.cluster().auth, None);
+        }
+        Ok(())
     }
 
     fn execute(&self, operation: Operation, now: Clock<'_>) -> Result<Reply, StoreError> {

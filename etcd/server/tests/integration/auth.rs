@@ -1,6 +1,7 @@
 //! Users, roles and tokens in a cluster, alone and beside etcd.
 
 mod waiting;
+mod watches;
 
 use crate::interop::beside_etcd;
 use crate::support::{Cluster, leased_put, range_request, until};

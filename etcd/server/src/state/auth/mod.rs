@@ -8,6 +8,7 @@
 //! order     sorts permissions as Go does
 //! change    the entries that change users and roles
 //! tokens    the simple tokens of those who have logged in
+//! watches   ends the watches whose users lose their rights
 //! ```
 //!
 //! Names are bytes here, because etcd up to 3.6 accepts names that are not UTF-8.
@@ -21,9 +22,11 @@ mod rows;
 mod tests;
 mod tokens;
 mod tree;
+mod watches;
 
 pub(crate) use access::Access;
 pub(crate) use change::{AuthChange, check_name, check_permission, hash_password};
 pub(crate) use rights::Right;
 pub(crate) use rows::{Auth, ROOT};
 pub(crate) use tokens::Tokens;
+pub(crate) use watches::{OwnedStream, OwnedStreams, Owner, cancel_reason};

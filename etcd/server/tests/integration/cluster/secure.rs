@@ -71,6 +71,34 @@ fn a_call_from_a_gateway_lacks_the_user_of_the_certificate() {
 }
 
 #[test]
+fn a_watch_lasts_as_long_as_the_user_of_its_certificate_has_the_right() {
+    let authority = Authority::new();
+    let site = start_alone(&authority);
+    let [root, ann] = ["root", "ann"].map(|name| {
+        let mut config = authority.issue(name, &[]);
+        config.protocols = vec!["h2".to_owned()];
+        tunnel(site.client_address.clone(), Tls::new(config).unwrap())
+    });
+    wait(async {
+        for name in ["root", "ann"] {
+            let options = Some(UserAddOptions { no_password: true });
+            let add = AuthUserAddRequest { name: name.into(), options, ..Default::default() };
+            let grant = AuthUserGrantRoleRequest { user: name.into(), role: "root".into() };
+            root.call::<_, ()>("Auth/UserAdd", add).await.unwrap();
+            root.call::<_, ()>("Auth/UserGrantRole", grant).await.unwrap();
+        }
+        let mut watch = ann.watch("key").await;
+        root.call::<_, ()>("Auth/AuthEnable", ()).await.unwrap();
+        root.set("key", "shown").await.unwrap();
+        assert_eq!(watch.message().await.unwrap().unwrap().events.len(), 1);
+        let delete = raftwire_etcd::messages::AuthUserDeleteRequest { name: "ann".into() };
+        root.call::<_, ()>("Auth/UserDelete", delete).await.unwrap();
+        root.set("key", "secret").await.unwrap();
+        assert_eq!(watch.message().await.unwrap_err().message(), "etcdserver: permission denied");
+    });
+}
+
+#[test]
 fn the_certificate_of_a_client_need_not_name_its_address() {
     let authority = Authority::new();
     let site = start_alone(&authority);

@@ -1,5 +1,6 @@
 //! Streams, as a POST and as a WebSocket.
 
+use super::errors::add_root;
 use super::raw::Raw;
 use super::web::{Fields, Web, start};
 use crate::support::{soon, until, until_true};
@@ -54,6 +55,20 @@ pub(super) fn check_websocket(web: &Web) {
     soon(socket.send(Message::Ping("alive".into()))).unwrap();
     assert_eq!(soon(socket.next()).unwrap().unwrap(), Message::Pong("alive".into()));
     assert_eq!(exchange(&mut socket, r#"{"cancel_request":{}}"#)["result"]["canceled"], true);
+}
+
+#[test]
+fn a_watch_ends_with_its_right() {
+    let (_site, [web, _]) = start(&["--bcrypt-cost=4"]);
+    let (mut socket, (_requests, mut lines)) =
+        (connect(&web, "watch", &[]), web.open("watch", WATCH));
+    for created in [exchange(&mut socket, WATCH), lines.next().unwrap()] {
+        assert_eq!(created["result"]["created"], true);
+    }
+    add_root(&web, "p");
+    for ended in [receive(&mut socket), lines.next().unwrap()] {
+        assert_eq!(ended["error"]["message"], "etcdserver: user name is empty");
+    }
 }
 
 #[test]

@@ -1,14 +1,20 @@
-//! Tests when tokens become invalid, and the permission checks for leases and maintenance calls.
+//! Tests when tokens become invalid, and the permission checks for watches, leases and maintenance calls.
 
 use super::calls::*;
-use super::run_seeds;
+use super::{roles, run_seeds};
+use crate::clients::keys::plain_put;
 use crate::clients::users::{add_user, grant_permission};
 use crate::cluster::Client;
+use crate::cluster::events::installed_snapshots;
+use crate::cluster::grpc::Responses;
 use crate::machine::ms;
 use crate::plan::Plan;
+use crate::scenario::outages::reject;
 use crate::scenario::with_cluster;
 use raftwire_etcd::messages::*;
+use raftwire_mvcc::messages::WatchResponse;
 use tokio::time::sleep;
+use tonic::Status;
 
 const USER: &str = "user";
 const DENIED: &str = "permission denied";
@@ -16,8 +22,15 @@ const INVALID: &str = "invalid auth token";
 
 /// Runs a script with the clients of root and of a user who may read and write only the key `own`.
 fn run(flags: &'static str, script: impl AsyncFnOnce(&mut Client, &mut Client) + Send + 'static) {
+    run_with(move |plan| plan.with_flags(flags), script);
+}
+
+fn run_with(
+    change: impl FnOnce(Plan) -> Plan + Send + 'static,
+    script: impl AsyncFnOnce(&mut Client, &mut Client) + Send + 'static,
+) {
     run_seeds(2, move |_| {
-        let plan = Plan { has_users: true, ..Plan::quiet(3).with_flags(flags) };
+        let plan = change(Plan { has_users: true, value_bytes_max: 500_000, ..Plan::quiet(3) });
         with_cluster(plan, async |cluster| {
             let [root, user] = &mut [(); 2].map(|()| Client::at_any(cluster));
             user.login = AuthenticateRequest { name: USER.into(), password: USER.into() };
@@ -92,6 +105,82 @@ fn a_user_cannot_reach_other_keys_through_a_lease_or_as_an_operator() {
             "Maintenance/Snapshot",
         ] {
             must_fail(user, method, (), DENIED).await;
+        }
+    });
+}
+
+/// Returns the revision of the next events.
+async fn next_revision(watch: &mut Responses) -> Result<i64, Status> {
+    let response: WatchResponse = watch.next().await?.unwrap();
+    assert!(!response.events.is_empty(), "{response:?}");
+    Ok(response.header.unwrap().revision)
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_watch_outlives_its_token_but_not_its_right_although_it_lags_and_the_right_returns() {
+    run("--auth-token-ttl=5", async |root, user| {
+        let mut watch = user.connect().await.unwrap().watch_key("own").await;
+        sleep(ms(6000)).await;
+        root.connection = None;
+        permit(root, "other", PermissionType::Read).await;
+        put(root, "own", 0).await.unwrap();
+        next_revision(&mut watch).await.unwrap();
+
+        // These puts fill the connection and the queue.
+        for _ in 0..16 {
+            must_succeed(root, "KV/Put", plain_put("own", vec![7; 500_000])).await;
+        }
+        let last = root.revision().await.unwrap();
+        permit(root, "own", PermissionType::Write).await;
+        put(root, "own", 0).await.unwrap();
+        permit(root, "own", PermissionType::Read).await;
+        sleep(ms(1000)).await;
+        let error = loop {
+            match next_revision(&mut watch).await {
+                Ok(revision) => assert!(revision <= last),
+                error => break error,
+            }
+        };
+        assert_refused(error, DENIED);
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_snapshot_ends_the_watches_whose_users_have_lost_their_rights() {
+    let flags = "--snapshot-count=5 --snapshot-catchup-entries=1 --max-wals=1";
+    let with_short_log = |plan| Plan { catch_up_bytes: 256 << 10, ..plan }.with_flags(flags);
+    run_with(with_short_log, async |root, _| {
+        let (cluster, (leader, followers)) = (root.cluster, roles(root.cluster));
+        let (root, host) = (&mut Client::at(cluster, leader.number), followers[0].number);
+        let add = async |root: &mut Client, name| {
+            add_user(root, name).await.unwrap();
+            let own = ("own".into(), "".into());
+            grant_permission(root, name, PermissionType::Read, own).await.unwrap();
+        };
+        let mut watches = Vec::new();
+        for name in ["kept", "deleted", "replaced"] {
+            add(root, name).await;
+            let login = AuthenticateRequest { name: name.into(), password: name.into() };
+            let mut user = Client { login, ..Client::at(cluster, host) };
+            watches.push(user.connect().await.unwrap().watch_key("own").await);
+        }
+        let changes = async {
+            delete_user(root, "deleted").await;
+            delete_user(root, "replaced").await;
+            add(root, "replaced").await;
+            put(root, "own", 0).await.unwrap();
+            for _ in 0..30 {
+                must_succeed(root, "KV/Put", plain_put("k", vec![7; 50_000])).await;
+                sleep(ms(500)).await;
+            }
+        };
+        reject(host, &[leader.number, followers[1].number], changes).await;
+        next_revision(&mut watches[0]).await.unwrap();
+        assert_eq!(installed_snapshots(host), 1);
+        for watch in &mut watches[1..] {
+            assert_refused(next_revision(watch).await, DENIED);
         }
     });
 }

@@ -1,0 +1,122 @@
+//! Ends the watches whose users lose the right to their keys.
+//!
+//! The thread that applies a change of users ends them before it applies the next entry. So no later write
+//! reaches such a watch, however slowly its client reads.
+
+use super::rights::Right;
+use super::rows::Auth;
+use crate::error::Error;
+use raftwire_mvcc::WatchStream;
+use raftwire_mvcc::messages::WatchCreateRequest;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+/// Deleting a user, adding one of the same name and granting a role take this many changes.
+const REPLACEMENT_CHANGES: u64 = 3;
+
+/// All streams of watches of a member.
+#[derive(Debug, Default)]
+pub(crate) struct OwnedStreams(Mutex<Vec<Weak<OwnedStream>>>);
+
+/// A stream of watches, and the user whose rights they need.
+#[derive(Debug)]
+pub(crate) struct OwnedStream {
+    pub(crate) watches: Arc<WatchStream>,
+    owner: Mutex<Owner>,
+}
+
+/// Who has created the watches of a stream.
+#[derive(Debug)]
+pub(crate) enum Owner {
+    Anonymous,
+    /// A certificate stands for whichever user has its name.
+    Certificate(Arc<str>),
+    /// The user of a token. The token itself may have expired.
+    Token(Arc<str>),
+    /// The user of the token was deleted. A new user of that name may be another person.
+    Deleted,
+}
+
+impl OwnedStreams {
+    pub(crate) fn add(&self, watches: Arc<WatchStream>) -> Arc<OwnedStream> {
+        let stream = Arc::new(OwnedStream { watches, owner: Mutex::new(Owner::Anonymous) });
+        let mut all = lock(&self.0);
+        if all.len() == all.capacity() {
+            all.retain(|stream| stream.strong_count() > 0);
+            let count = all.len();
+            all.reserve(count);
+        }
+        all.push(Arc::downgrade(&stream));
+        stream
+    }
+
+    /// Ends the watches that `auth` does not allow. Other threads must see `auth` already.
+    ///
+    /// `skipped` has the users from before a snapshot, if `auth` comes from one.
+    pub(in crate::state) fn review(&self, auth: &Auth, skipped: Option<&Auth>) {
+        let all = lock(&self.0).clone();
+        for stream in all.iter().filter_map(Weak::upgrade) {
+            let mut owner = lock(&stream.owner);
+            if matches!(&*owner, Owner::Token(name) if is_gone(name.as_bytes(), auth, skipped)) {
+                *owner = Owner::Deleted;
+            }
+            let name = match &*owner {
+                Owner::Certificate(name) | Owner::Token(name) => name.as_bytes(),
+                Owner::Anonymous | Owner::Deleted => b"",
+            };
+            let access = auth.access(name, auth.revision);
+            if let Some(access) = access.filter(|access| access.check_root().is_err()) {
+                stream.watches.cancel_unless(
+                    |key, range_end| access.check(Right::Read, key, range_end).is_ok(),
+                    &cancel_reason(&owner.denial()),
+                );
+            }
+        }
+    }
+}
+
+impl OwnedStream {
+    /// Creates a watch, unless `check` fails. A change of users either precedes the check, or finds the watch.
+    pub(crate) fn create(
+        &self,
+        request: &WatchCreateRequest,
+        check: impl FnOnce() -> Result<Owner, Error>,
+    ) -> Result<(), Error> {
+        let mut owner = lock(&self.owner);
+        let new = check()?;
+        // A token names nobody while the authentication is off. The older watches then keep their user.
+        if matches!((&*owner, &new), (Owner::Anonymous, _) | (_, Owner::Token(_))) {
+            *owner = new;
+        }
+        self.watches.create(request);
+        Ok(())
+    }
+
+    /// Returns the error for a watch of this stream that has lost its right.
+    pub(crate) fn denial(&self) -> Error {
+        lock(&self.owner).denial()
+    }
+}
+
+impl Owner {
+    const fn denial(&self) -> Error {
+        if matches!(self, Self::Anonymous) { Error::UserEmpty } else { Error::PermissionDenied }
+    }
+}
+
+/// Returns etcd's text for a denied watch. Go's client compares it, and logs in again if the token is invalid.
+pub(crate) fn cancel_reason(error: &Error) -> String {
+    format!("rpc error: code = {:?} desc = {error}", error.code())
+}
+
+/// Returns whether a user was deleted. A snapshot does not show whether a user is new, or only the password.
+fn is_gone(name: &[u8], auth: &Auth, skipped: Option<&Auth>) -> bool {
+    let Some(user) = auth.user(name) else { return true };
+    skipped.is_some_and(|old| {
+        auth.revision.saturating_sub(old.revision) >= REPLACEMENT_CHANGES
+            && old.user(name).is_some_and(|old| old.password != user.password)
+    })
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
