@@ -4,6 +4,7 @@ use crate::batch::{Action, Change};
 use crate::checked::CONDEMNED;
 use crate::defragment::{Defragmentation, Phase, Progress, slack};
 use crate::edit::{BUFFER_BYTES, Editor};
+use crate::erase::erase_free_pages;
 use crate::file::open_file;
 use crate::meta::{META_BYTES, Meta, NO_FREE_LIST, Seal};
 use crate::old_states::{OldStates, page_sum};
@@ -15,7 +16,6 @@ use crate::space::Space;
 use crate::store::{OnMiss, Store};
 use crate::sums::sum_of;
 use crate::tree::{Tree, bucket_header, open_bucket};
-use crate::write_back::WriteBack;
 use crate::{Batch, Error, File, Snapshot};
 use std::io::ErrorKind;
 use std::path::Path;
@@ -97,7 +97,6 @@ struct Writer {
     sweep: Sweep,
     /// The editor's buffer, which is allocated once.
     buffer: Vec<u8>,
-    write_back: WriteBack,
     /// The seal of the last commit. It may be known although the file lacks it.
     seal: Seal,
     has_failed: bool,
@@ -173,8 +172,7 @@ impl Database {
         // A damaged file may name more pages than it has.
         meta.page_count = meta.page_count.min(file_bytes / page_bytes).min(u64::from(u32::MAX / 4));
 
-        let store =
-            Store::new(file, meta.page_bytes as usize, meta.page_count, options.cache_bytes);
+        let store = Store::new(file, meta.page_bytes as usize, meta.page_count, options);
         let store = Arc::new(store);
         let depth = if options.is_nested { Depth::All } else { depth };
         let scan = scan(&store, &meta, depth)?;
@@ -191,7 +189,6 @@ impl Database {
             file_bytes,
             sweep: Sweep::default(),
             buffer: Vec::new(),
-            write_back: WriteBack::default(),
             seal: meta.seal,
             has_failed: false,
         };
@@ -256,9 +253,10 @@ impl Database {
 
     /// Runs one step of a defragmentation.
     ///
-    /// A step writes about 8 MiB, or up to 128 MiB if syncs are slow. Other commits may run between two steps.
+    /// A step writes up to about 128 MiB. Other commits may run between two steps.
     ///
-    /// In the end, the file is at most a few percent larger than a copy that bbolt would write.
+    /// In the end, the file is at most a few percent larger than a copy that bbolt would write. It has no
+    /// byte of a value that was removed before the first step.
     ///
     /// # Errors
     ///
@@ -268,22 +266,38 @@ impl Database {
         let before = self.current().clone();
         writer.reuse_old_pages(&self.store)?;
         let (end, used) = (before.meta.page_count, self.used_pages.load(Ordering::Relaxed));
-        if state.phase == Phase::Cut {
-            let has_cut = writer.cut_file(&self.store, end, 1);
-            return Ok(if has_cut { Progress::Advanced } else { Progress::Done });
+        match state.phase {
+            Phase::Begin => state.first_commit = before.meta.commit,
+            Phase::Cut => {
+                if !writer.cut_file(&self.store, end, 1) {
+                    state.phase = Phase::Erase(0);
+                }
+                return Ok(Progress::Advanced);
+            }
+            // An older state may have removed values, in pages that are not free yet.
+            Phase::Erase(_) if writer.old.has_state_before(state.first_commit) => {
+                return Ok(Progress::Blocked);
+            }
+            Phase::Erase(first) => {
+                let next = erase_free_pages(&self.store, &writer.space, first)?;
+                self.store.file.sync().inspect_err(|_| writer.has_failed = true)?;
+                let Some(next) = next else { return Ok(Progress::Done) };
+                state.phase = Phase::Erase(next);
+                return Ok(Progress::Advanced);
+            }
+            Phase::Pack(..) | Phase::Fill | Phase::Slide(_) => {}
         }
         let held = writer.space.used().saturating_sub(used);
         if state.phase != Phase::Begin && held > slack(used, &self.store) / 4 {
             return Ok(Progress::Blocked);
         }
         let buckets = Tree::open(&self.store, self.store.page(before.meta.root, end)?, end)?;
-        state.sync_cost = writer.write_back.cost();
         let has_free_list = before.meta.free_list != NO_FREE_LIST;
         let written = self.write(&mut writer, &before, false, |editor| {
             state.step(editor, &self.store, &buckets, has_free_list)
         });
         let is_full = matches!(&written, Err(Error::Io(it)) if it.kind() == ErrorKind::StorageFull);
-        if is_full && !writer.has_failed && state.halve_steps() {
+        if is_full && !writer.has_failed && state.shorten_steps() {
             return Ok(Progress::Advanced);
         }
         written.map(|()| Progress::Advanced)
@@ -297,11 +311,10 @@ impl Database {
         keeps_room: bool,
         edit: impl FnOnce(&mut Editor<'_>) -> Result<Option<u64>, Error>,
     ) -> Result<(), Error> {
-        let Writer { space, buffer, write_back, .. } = writer;
-        let mut editor = Editor::new(&self.store, space, buffer, write_back);
+        let Writer { space, buffer, .. } = writer;
+        let mut editor = Editor::new(&self.store, space, buffer);
         let root = edit(&mut editor).and_then(|root| editor.flush().map(|()| root));
-        let Editor { written, freed, has_failed, .. } = editor;
-        writer.has_failed = has_failed;
+        let Editor { written, freed, .. } = editor;
         let root = match root {
             Ok(Some(root)) => root,
             Ok(None) => return Ok(()),
@@ -329,9 +342,9 @@ impl Database {
         let (free_list, seal) = (NO_FREE_LIST, writer.seal);
         let meta = Meta { root, free_list, page_count, commit, seal, ..before.meta };
         writer.has_failed = true;
-        writer.write_back.sync(&*self.store.file)?;
+        self.store.file.sync()?;
         write_meta(&*self.store.file, &meta)?;
-        writer.write_back.sync(&*self.store.file)?;
+        self.store.file.sync()?;
         writer.has_failed = false;
 
         let used_pages = self.used_pages.load(Ordering::Relaxed) + page_sum(&written);

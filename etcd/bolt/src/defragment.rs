@@ -6,8 +6,9 @@
 //! | fill | move the last nodes of the file into the gaps before them |
 //! | slide | if those gaps are too small: move all nodes in the order of their pages, so that the gaps join. Then fill again |
 //! | cut | cut off the free end of the file |
+//! | erase | [overwrite the remaining free pages](crate::erase) with zeros |
 //!
-//! Each step is an ordinary commit, so a crash loses nothing. It takes the lowest free pages. If no gap is large
+//! Each step that moves nodes is an ordinary commit, so a crash loses nothing. It takes the lowest free pages. If no gap is large
 //! enough, the file grows for a while.
 
 use crate::Error;
@@ -21,17 +22,12 @@ use crate::tree::{Cursor, Tree, bucket_header, open_bucket};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::time::Duration;
 
-/// The approximate number of bytes that one step writes.
-/// Other commits wait during a step. The file may temporarily grow by this size.
-const STEP_BYTES: usize = 8 << 20;
-/// The step size if a sync takes at least 6 ms. Each step needs two syncs, so larger steps save time.
-const SLOW_STEP_BYTES: usize = 32 << 20;
-/// The step size if a sync takes at least 40 ms.
-const SLOWEST_STEP_BYTES: usize = 128 << 20;
-/// How often the steps are halved if the disk is full.
-const HALVINGS_MAX: u32 = 3;
+/// The approximate number of bytes that one step writes. Each time the disk is full, the next size applies.
+///
+/// Other commits wait during a step, and the file may temporarily grow by its size. But each step needs two syncs, and
+/// any sync may be slow. With the first size, 60 MB of data take about as many syncs as in etcd.
+pub(crate) const STEP_BYTES: [usize; 4] = [128 << 20, 8 << 20, 2 << 20, 1 << 20];
 /// The free space that may remain is the used space divided by `SLACK_PARTS`, but at least `SLACK_BYTES_MIN`.
 const SLACK_PARTS: u64 = 100;
 const SLACK_BYTES_MIN: u64 = 256 << 10;
@@ -46,14 +42,15 @@ const SLIDES_MAX: u32 = 2;
 #[non_exhaustive]
 pub struct Defragmentation {
     pub(crate) phase: Phase,
-    /// The time of a sync that has nothing to write.
-    pub(crate) sync_cost: Duration,
+    /// The last commit before the first step.
+    pub(crate) first_commit: u64,
     /// The nodes to move, by their first page. Other commits may have replaced some since.
     plan: BTreeMap<u64, Node>,
     /// How many fills since the last slide had a plan with all nodes that they could move.
     short_fills: u32,
     slides: u32,
-    halvings: u32,
+    /// How often the disk was full.
+    shortenings: usize,
 }
 
 /// The result of a step of a [`Defragmentation`].
@@ -78,6 +75,8 @@ pub(crate) enum Phase {
     /// The nodes in these pages have not moved yet.
     Slide(Range<u64>),
     Cut,
+    /// The free pages from this one on may still have their old bytes.
+    Erase(u64),
 }
 
 /// How to find a node.
@@ -130,7 +129,7 @@ impl Defragmentation {
             }
             Phase::Fill => self.fill(editor, store, &mut buckets)?,
             Phase::Slide(pages) => self.slide(editor, store, &mut buckets, pages.clone())?,
-            Phase::Cut => return Ok(None),
+            Phase::Cut | Phase::Erase(_) => return Ok(None),
         }
         // Skip the commit if this step has moved no node, because a commit costs two syncs.
         // A commit is still needed if the root page is near the end of the file, or to store the final file size.
@@ -156,17 +155,13 @@ impl Defragmentation {
     }
 
     /// Begins again with smaller steps, which need less free space. Returns false if they are the smallest already.
-    pub(crate) fn halve_steps(&mut self) -> bool {
-        *self = Self { halvings: self.halvings + 1, ..Self::default() };
-        self.halvings <= HALVINGS_MAX
+    pub(crate) fn shorten_steps(&mut self) -> bool {
+        *self = Self { shortenings: self.shortenings + 1, ..Self::default() };
+        self.shortenings < STEP_BYTES.len()
     }
 
     fn step_bytes(&self) -> usize {
-        match (self.halvings, self.sync_cost.as_millis()) {
-            (0, 40..) => SLOWEST_STEP_BYTES,
-            (0, 6..) => SLOW_STEP_BYTES,
-            (halvings, _) => STEP_BYTES >> halvings.min(HALVINGS_MAX),
-        }
+        STEP_BYTES[self.shortenings.min(STEP_BYTES.len() - 1)]
     }
 
     fn fill(

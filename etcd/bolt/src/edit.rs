@@ -11,7 +11,6 @@ use crate::page::{self, Content, HEADER_BYTES, Item, Page, SHARED_LEAF_BYTES_MAX
 use crate::space::{Run, Space};
 use crate::store::{LargeLeaf, Store};
 use crate::tree::{Cursor, Tree};
-use crate::write_back::WriteBack;
 use bytes::Bytes;
 use std::vec::IntoIter;
 
@@ -38,9 +37,6 @@ pub(crate) struct Editor<'a> {
     buffer: &'a mut Vec<u8>,
     /// The first page of the buffer.
     buffer_page: u64,
-    write_back: &'a mut WriteBack,
-    /// Whether a sync has failed. The system may then have lost any write to the file.
-    pub(crate) has_failed: bool,
 }
 
 /// The items of neighbouring nodes that are written again.
@@ -56,16 +52,10 @@ struct Stretch {
 }
 
 impl<'a> Editor<'a> {
-    pub(crate) fn new(
-        store: &'a Store,
-        space: &'a mut Space,
-        buffer: &'a mut Vec<u8>,
-        write_back: &'a mut WriteBack,
-    ) -> Self {
+    pub(crate) fn new(store: &'a Store, space: &'a mut Space, buffer: &'a mut Vec<u8>) -> Self {
         buffer.clear();
-        write_back.begin_commit();
         let (written, freed) = (Vec::new(), Vec::new());
-        Self { store, space, written, freed, buffer, buffer_page: 0, write_back, has_failed: false }
+        Self { store, space, written, freed, buffer, buffer_page: 0 }
     }
 
     pub(crate) fn space(&self) -> &Space {
@@ -277,10 +267,6 @@ impl<'a> Editor<'a> {
     /// Writes the buffered pages to the file.
     pub(crate) fn flush(&mut self) -> Result<(), Error> {
         if !self.buffer.is_empty() {
-            if self.write_back.is_step_full() {
-                self.write_back.sync(&*self.store.file).inspect_err(|_| self.has_failed = true)?;
-            }
-            self.write_back.count_write(self.buffer.len());
             self.store.write(self.buffer_page, self.buffer)?;
             self.buffer.clear();
         }

@@ -27,6 +27,7 @@
 //!   [`Snapshot::reader`] copies the whole file meanwhile.
 //! - **A crash loses nothing.** The file has the last commit that returned, or the next one.
 //! - **No maintenance.** Free pages are used again, and the file shrinks while it is used.
+//! - **A removed value can be erased.** No copy has it, and a [defragmentation](Database::defragment) takes it out of the file.
 //! - **Files from strangers are safe to open.** Damage is an error that names the page.
 //! - **A page that has changed on the disk is an error**, although bbolt has no checksums. See
 //!   [`Database::verify`] and [`Snapshot::scrub`].
@@ -64,6 +65,7 @@ mod checked;
 mod database;
 mod defragment;
 mod edit;
+mod erase;
 mod error;
 mod file;
 mod lengths;
@@ -80,7 +82,6 @@ mod sums;
 mod tree;
 mod warm;
 mod whole;
-mod write_back;
 
 pub use batch::Batch;
 pub use database::{Database, Options};

@@ -17,6 +17,7 @@ pub(crate) struct OldStates(Vec<OldState>);
 #[derive(Debug)]
 struct OldState {
     version: Weak<Version>,
+    commit: u64,
     /// The nodes that only this state and older ones use.
     replaced: Vec<Run>,
     /// The nodes that the commit after this state has written. They move to `newer` if the state stays for long.
@@ -30,9 +31,11 @@ struct OldState {
 impl OldStates {
     /// Adds the state before a commit, with the nodes that the commit has written and replaced.
     pub(crate) fn push(&mut self, version: &Arc<Version>, written: Vec<Run>, replaced: Vec<Run>) {
+        let commit = version.meta.commit;
         let (version, replaced_pages) = (Arc::downgrade(version), page_sum(&replaced));
         self.0.push(OldState {
             version,
+            commit,
             replaced,
             written,
             newer: BTreeSet::new(),
@@ -43,6 +46,11 @@ impl OldStates {
     /// Returns the nodes that are not free, although the last commit does not use them.
     pub(crate) fn held(&self) -> impl Iterator<Item = &Run> {
         self.0.iter().flat_map(|state| &state.replaced)
+    }
+
+    /// Returns whether a state before this commit still holds pages.
+    pub(crate) fn has_state_before(&self, commit: u64) -> bool {
+        self.0.first().is_some_and(|oldest| oldest.commit < commit)
     }
 
     /// Calls `free` with each node that only dropped snapshots have used.

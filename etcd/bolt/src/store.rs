@@ -4,7 +4,7 @@ use crate::lengths::Lengths;
 use crate::page::{HEADER_BYTES, Header, LEAF, Page, SHARED_LEAF_BYTES_MAX, only_key};
 use crate::space::Run;
 use crate::sums::{Sums, UNKNOWN};
-use crate::{Error, File};
+use crate::{Error, File, Options};
 use bytes::Bytes;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
@@ -14,6 +14,8 @@ use std::{fmt, io};
 pub(crate) struct Store {
     pub(crate) file: Box<dyn File>,
     pub(crate) page_bytes: usize,
+    /// See [`Options::is_nested`].
+    pub(crate) is_nested: bool,
     pub(crate) sums: Sums,
     pub(crate) lengths: Lengths,
     /// The writer locks this to free pages. A reader locks it to check pages that its snapshot does not use.
@@ -52,15 +54,16 @@ impl Store {
         file: Box<dyn File>,
         page_bytes: usize,
         page_count: u64,
-        cache_bytes: usize,
+        options: &Options,
     ) -> Self {
-        let slots = (cache_bytes / page_bytes).max(1);
+        let slots = (options.cache_bytes / page_bytes).max(1);
         let slots = (0..slots).map(|_| Mutex::default()).collect();
         let old_nodes = (0..page_count.div_ceil(64)).map(|_| AtomicU64::new(0)).collect();
         let (sums, has_cached_reads) = (Sums::default(), AtomicBool::new(true));
         Self {
             file,
             page_bytes,
+            is_nested: options.is_nested,
             sums,
             lengths: Lengths::default(),
             reusing: RwLock::default(),

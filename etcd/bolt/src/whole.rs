@@ -1,7 +1,10 @@
 //! Reading the whole file from its start to its end: to copy it, or to find damage.
 
 use crate::meta::{META_BYTES, Meta, NO_FREE_LIST};
+use crate::page::Header;
+use crate::scan::{Depth, scan};
 use crate::snapshot::Version;
+use crate::space::Space;
 use crate::{Error, Snapshot};
 use std::io::{self, Read};
 
@@ -11,10 +14,11 @@ const PART_BYTES: usize = 64 << 10;
 impl Snapshot {
     /// Returns a reader of a whole database file with this state. It fails if the database is damaged.
     ///
+    /// All pages that this state does not use are zeros in the copy.
     /// Commits go on while the reader exists, but the file cannot reuse the pages of this state.
     #[must_use]
     pub fn reader(&self) -> SnapshotReader {
-        SnapshotReader { snapshot: self.clone(), copy: FileCopy::new(self) }
+        SnapshotReader { snapshot: self.clone(), copy: None }
     }
 
     /// Compares about `bytes` of the file with their checksums, from `offset` on. Returns the offset
@@ -48,7 +52,7 @@ impl Version {
 #[derive(Debug)]
 pub struct SnapshotReader {
     snapshot: Snapshot,
-    copy: FileCopy,
+    copy: Option<FileCopy>,
 }
 
 impl SnapshotReader {
@@ -61,7 +65,11 @@ impl SnapshotReader {
 
 impl Read for SnapshotReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.copy.read(&self.snapshot, buffer)
+        let copy = match &mut self.copy {
+            Some(copy) => copy,
+            None => self.copy.insert(FileCopy::new(&self.snapshot).map_err(io_error)?),
+        };
+        copy.read(&self.snapshot, buffer)
     }
 }
 
@@ -73,21 +81,31 @@ pub struct FileCopy {
     part: Vec<u8>,
     taken: usize,
     next_page: u64,
+    /// Has at least the first page of each node of the state, and no page that the state does not use.
+    nodes: Space,
+    /// The page after the last node that has begun before `next_page`.
+    node_end: u64,
 }
 
 impl FileCopy {
-    /// Begins a copy of the file with the state of `snapshot`.
-    #[must_use]
-    pub fn new(snapshot: &Snapshot) -> Self {
+    /// Begins a copy of the file with the state of `snapshot`. It reads all branches, to find the pages of that state.
+    ///
+    /// # Errors
+    ///
+    /// An I/O error, or the damage that was found.
+    pub fn new(snapshot: &Snapshot) -> Result<Self, Error> {
         let Version { store, meta, .. } = &*snapshot.version;
+        let meta = &Meta { free_list: NO_FREE_LIST, ..*meta };
+        let depth = if store.is_nested { Depth::All } else { Depth::Branches };
+        let nodes = scan(store, meta, depth)?.space;
         let mut metas = vec![0; 2 * store.page_bytes];
         // Both pages have the same state, as in the files that bbolt copies.
         for commit in [meta.commit, meta.commit.saturating_sub(1)] {
-            let (bytes, page) = Meta { commit, free_list: NO_FREE_LIST, ..*meta }.write();
+            let (bytes, page) = Meta { commit, ..*meta }.write();
             let start = if page == 0 { 0 } else { store.page_bytes };
             metas[start..start + META_BYTES].copy_from_slice(&bytes);
         }
-        Self { part: metas, taken: 0, next_page: 2 }
+        Ok(Self { part: metas, taken: 0, next_page: 2, nodes, node_end: 2 })
     }
 
     /// Reads the next bytes. `snapshot` must be the one that began the copy.
@@ -101,10 +119,7 @@ impl FileCopy {
             None if self.taken == self.part.len() => self.read_part(&snapshot.version),
             None => Ok(()),
         };
-        ready.map_err(|error| match error {
-            Error::Io(error) => error,
-            damage => io::Error::new(io::ErrorKind::InvalidData, damage),
-        })?;
+        ready.map_err(io_error)?;
         let count = (&self.part[self.taken..]).read(buffer)?;
         self.taken += count;
         Ok(count)
@@ -118,7 +133,25 @@ impl FileCopy {
         self.taken = self.part.len();
         let read = |pages: &mut [u8], offset| store.file.read_at(pages, offset);
         store.read_checked(self.next_page, &mut self.part, read)?;
+        for (page, bytes) in (self.next_page..).zip(self.part.chunks_mut(store.page_bytes)) {
+            if page < self.node_end {
+                continue;
+            }
+            if self.nodes.is_used(page) {
+                self.node_end = page + 1 + u64::from(Header::read(bytes).overflow);
+            } else {
+                // The page may have a removed value, or one of a later state.
+                bytes.fill(0);
+            }
+        }
         (self.taken, self.next_page) = (0, self.next_page + count as u64);
         Ok(())
+    }
+}
+
+fn io_error(error: Error) -> io::Error {
+    match error {
+        Error::Io(error) => error,
+        damage => io::Error::new(io::ErrorKind::InvalidData, damage),
     }
 }

@@ -243,7 +243,7 @@ impl Frozen {
         self.store.shared.loans.readers.fetch_add(1, Relaxed);
         self.loan.set_name(name);
         let snapshot = self.snapshot()?;
-        let (copy, left) = (FileCopy::new(&snapshot), snapshot.size());
+        let (copy, left) = (FileCopy::new(&snapshot)?, snapshot.size());
         let (store, loan) = (self.store.clone(), Some(self.loan.clone()));
         Ok((Box::new(FrozenReader { store, loan, copy, left }), left))
     }

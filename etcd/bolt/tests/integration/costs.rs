@@ -5,7 +5,6 @@ use std::assert_matches;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 use std::{fs, io, mem};
 
 #[derive(Debug, Default)]
@@ -13,8 +12,6 @@ struct Counts {
     reads: usize,
     read_bytes: usize,
     written_bytes: usize,
-    unsynced_bytes: usize,
-    unsynced_bytes_max: usize,
     syncs: usize,
 }
 
@@ -23,7 +20,6 @@ struct Counted {
     file: fs::File,
     counts: Mutex<Counts>,
     fails_to_sync: AtomicBool,
-    has_slow_syncs: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -46,10 +42,7 @@ impl File for Shared {
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        let mut counts = self.0.counts.lock().unwrap();
-        counts.written_bytes += bytes.len();
-        counts.unsynced_bytes += bytes.len();
-        counts.unsynced_bytes_max = counts.unsynced_bytes_max.max(counts.unsynced_bytes);
+        self.0.counts.lock().unwrap().written_bytes += bytes.len();
         self.0.file.write_at(bytes, offset)
     }
 
@@ -57,13 +50,8 @@ impl File for Shared {
         self.0.file.truncate(length)
     }
 
-    #[expect(clippy::disallowed_methods, reason = "the disk is slow")]
     fn sync(&self) -> io::Result<()> {
-        let mut counts = self.0.counts.lock().unwrap();
-        (counts.unsynced_bytes, counts.syncs) = (0, counts.syncs + 1);
-        if self.0.has_slow_syncs.load(Relaxed) {
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        self.0.counts.lock().unwrap().syncs += 1;
         let fails = self.0.fails_to_sync.swap(false, Relaxed);
         if fails { Err(io::Error::other("the disk")) } else { Ok(()) }
     }
@@ -72,8 +60,7 @@ impl File for Shared {
 impl Counted {
     fn new() -> Arc<Self> {
         let file = tempfile::tempfile().unwrap();
-        let (fails_to_sync, has_slow_syncs) = (false.into(), false.into());
-        Arc::new(Self { file, counts: Mutex::default(), fails_to_sync, has_slow_syncs })
+        Arc::new(Self { file, counts: Mutex::default(), fails_to_sync: false.into() })
     }
 
     fn open(self: &Arc<Self>) -> Database {
@@ -133,13 +120,12 @@ fn a_lookup_takes_one_read_and_a_range_one_for_many_leaves() {
     assert!(reads < 70, "{reads}");
 }
 
+/// Any sync may be a slow one, however fast the last one was.
 #[test]
-fn a_disk_with_slow_syncs_gets_few_of_them() {
+fn a_large_commit_and_a_defragmentation_take_few_syncs() {
     let file = Counted::new();
     let database = file.open_with(|options| options.keeps_room = true);
-    file.has_slow_syncs.store(true, Relaxed);
-    let syncs = file.during(|| put(&database, 0..10_000, 6000)).syncs;
-    assert!(syncs <= 4, "{syncs} syncs while the database learns their cost");
+    assert_eq!(file.during(|| put(&database, 0..10_000, 6000)).syncs, 2);
     assert_eq!(file.during(|| delete(&database, (0..10_000).filter(|key| key % 8 < 4))).syncs, 2);
     assert_eq!(file.during(|| put(&database, 10_000..12_000, 6000)).syncs, 2);
     let (mut state, size) = (Defragmentation::default(), database.size());
@@ -152,8 +138,7 @@ fn a_disk_with_slow_syncs_gets_few_of_them() {
 fn a_commit_neither_reads_nor_rewrites_large_values() {
     let file = Counted::new();
     let database = file.open();
-    let filled = file.during(|| put(&database, 0..20, 1 << 20));
-    assert!(filled.unsynced_bytes_max < 4 << 20, "{filled:?}");
+    put(&database, 0..20, 1 << 20);
     let appended = file.during(|| put(&database, 20..21, 10));
     let deleted = file.during(|| delete(&database, 0..19));
     for counts in [appended, deleted] {
@@ -213,8 +198,7 @@ fn a_sync_that_fails_within_a_commit_ends_all_commits() {
     let (database, mut batch) = (file.open(), Batch::new());
     (0..4).for_each(|key| batch.put("key", vec![key], vec![7; 1 << 20]));
     file.fails_to_sync.store(true, Relaxed);
-    let counts = file.during(|| assert_matches!(database.commit(batch.clone()), Err(Error::Io(_))));
-    assert!(counts.written_bytes < 3 << 20, "{counts:?}");
+    assert_matches!(database.commit(batch.clone()), Err(Error::Io(_)));
     assert_matches!(database.commit(batch), Err(Error::Failed));
 }
 

@@ -8,6 +8,7 @@ mod costs;
 mod crashes;
 mod defragment;
 mod equals_a_map;
+mod erasing;
 mod held_pages;
 mod interop;
 mod model;

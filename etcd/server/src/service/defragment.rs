@@ -1,4 +1,4 @@
-//! Shrinks the file in steps, while other requests go on.
+//! Shrinks the file and erases removed values. It works in steps, while other requests go on.
 
 use super::kv::wait_for_compaction;
 use crate::error::Error;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{Instrument, info, warn};
 
 /// For how long reads may keep a step from the pages that it needs.
@@ -42,12 +42,18 @@ pub(super) async fn run(member: Arc<Member>, lock: Arc<Mutex<()>>) -> Result<(),
 }
 
 async fn defragment(member: &Member) -> Result<(), Error> {
+    // A follower may not have applied a compaction that another member has just answered.
+    // A defragmentation must also work without a quorum, so a failed read is no error.
+    let node = &member.server.node;
+    if node.with_status(|status| status.leader.is_some()) {
+        let _ = timeout(node.config().election_timeout(), node.read()).await;
+    }
     wait_for_compaction(member).await?;
     let (store, begin) = (member.store(), Instant::now());
     let (size_before, mut replacements) = (store.file_size().0, store.replacements());
     let (mut state, mut progress) = (Defragmentation::default(), Progress::Advanced);
     let mut blocked_for = Duration::ZERO;
-    while progress != Progress::Done {
+    while progress != Progress::Done || store.replacements() != replacements {
         wait_for_copies(store).await;
         if std::mem::replace(&mut replacements, store.replacements()) != replacements {
             state = Defragmentation::default();

@@ -5,16 +5,9 @@ use crate::disk::{Disk, DiskError, File};
 use std::io::{self, BufWriter, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 /// The size of a write.
 const BUFFER_BYTES: usize = 256 << 10;
-
-/// The file is synced after this many bytes. One large sync at the end would hold up the fsyncs of every log on the disk.
-const SYNC_BYTES: u64 = 8 << 20;
-/// If the fastest sync so far took n times this long, the steps between syncs are n times larger.
-const SYNC_TIME: Duration = Duration::from_millis(2);
-const SCALE_MAX: u64 = 64;
 
 /// A received state, in a file of its own. Dropping it removes the file.
 #[derive(Debug)]
@@ -45,7 +38,7 @@ impl ReceivedState {
             }
         };
         let mut received = Self { file, disk, path, is_kept: false };
-        let appender = Appender::new(&mut *received.file);
+        let appender = Appender { file: &mut *received.file, offset: 0 };
         let mut appender = BufWriter::with_capacity(BUFFER_BYTES, appender);
         io::copy(state, &mut appender).and_then(|_| appender.flush()).map_err(|error| {
             error.downcast::<DiskError>().map_or_else(SnapError::State, SnapError::Disk)
@@ -88,40 +81,12 @@ impl Drop for ReceivedState {
 struct Appender<'a> {
     file: &'a mut dyn File,
     offset: u64,
-    /// The offset of the next sync. The first sync comes after few bytes, so it measures the fixed cost of a sync.
-    sync_offset: u64,
-    fastest_sync: Duration,
-}
-
-impl<'a> Appender<'a> {
-    fn new(file: &'a mut dyn File) -> Self {
-        Self { file, offset: 0, sync_offset: BUFFER_BYTES as u64, fastest_sync: Duration::MAX }
-    }
-
-    #[expect(clippy::disallowed_methods, reason = "only the disk knows what a sync costs")]
-    fn sync(&mut self) -> Result<(), DiskError> {
-        let begin = Instant::now();
-        self.file.sync()?;
-        let is_first = self.fastest_sync == Duration::MAX;
-        self.fastest_sync = self.fastest_sync.min(begin.elapsed());
-        let scale = self.fastest_sync.as_micros() / SYNC_TIME.as_micros();
-        self.sync_offset = self.offset
-            + match u64::try_from(scale).unwrap_or(u64::MAX).clamp(1, SCALE_MAX) {
-                // A fast disk also has a slow sync sometimes. So after a slow first sync, measure a second one soon.
-                2.. if is_first => BUFFER_BYTES as u64,
-                scale => SYNC_BYTES * scale,
-            };
-        Ok(())
-    }
 }
 
 impl Write for Appender<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.file.write_at(bytes, self.offset).map_err(io::Error::from)?;
         self.offset += bytes.len() as u64;
-        if self.offset >= self.sync_offset {
-            self.sync().map_err(io::Error::from)?;
-        }
         Ok(bytes.len())
     }
 

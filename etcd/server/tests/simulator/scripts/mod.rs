@@ -28,6 +28,7 @@ mod late_writes;
 mod leases;
 mod memory;
 mod mending;
+mod purging;
 mod quorum;
 mod quota;
 mod recovery;
