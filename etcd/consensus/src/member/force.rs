@@ -1,7 +1,10 @@
 //! Makes a member the only one of its cluster, after the others are lost for good.
 //!
-//! The member drops its uncommitted entries, and commits the removal of each other member. These are
-//! ordinary entries, so etcd can read the log afterwards.
+//! The member commits its whole log, and then the removal of each other member. These are ordinary
+//! entries, so etcd can read the log afterwards.
+//!
+//! etcd cuts the log at the commit index on disk. But that index may be old, and a client may have got
+//! an answer for any later entry. No client was told that such an entry has failed for certain.
 //!
 //! Source: etcd `server/etcdserver/bootstrap.go` and `server/storage/util.go`.
 
@@ -19,21 +22,6 @@ use tracing::warn;
 
 const JOINT: NodeError = NodeError::Config("cannot force a new cluster after a joint change");
 
-/// Raises the commit index to the one that the member has [noted](super::late_writes) beside the log.
-///
-/// A member also notes the entries that its leader [vouches](super::distance) for, because a follower may have acknowledged them.
-pub(super) fn take_noted_commit(wal: &Wal, stored: &mut StoredState) -> Result<(), NodeError> {
-    // The log may lack the noted entry, because it is an older copy, or because a later leader has replaced its end.
-    // The witness names an index and a term that may be committed. One leader wrote all entries of that
-    // term, so the earlier entries of the term may be committed too.
-    if let Some((index, term)) = wal.noted_commit()?
-        && let Some(last) = stored.entries.iter().rfind(|it| it.term == term && it.index <= index)
-    {
-        stored.hard_state.commit = stored.hard_state.commit.max(last.index);
-    }
-    Ok(())
-}
-
 /// Changes the log and `stored`. `members` are those of the snapshot at which the log begins.
 pub(super) fn force_new_cluster(
     config: &NodeConfig,
@@ -42,18 +30,28 @@ pub(super) fn force_new_cluster(
     members: &Members,
     referee: &Referee<'_, impl StateMachine>,
 ) -> Result<(), NodeError> {
-    let (kept, members) = committed(config.id, stored, members.clone(), referee)?;
+    let (members, cancelled) = replay(config.id, stored, members.clone(), referee)?;
     let changes = changes(config, members)?;
-    if changes.is_empty() {
+    let last = stored.entries.last().map_or(stored.compacted.index, |entry| entry.index);
+    let uncertain = last.saturating_sub(stored.hard_state.commit);
+    if changes.is_empty() && uncertain == 0 {
         return Ok(());
     }
-    let dropped = stored.entries.split_off(kept).len();
     // In a new term, no entry of a former member can pass for one of the new entries.
     let term = stored.hard_state.term.saturating_add(1);
     let mut state = HardState { term, vote: MemberId(0), ..stored.hard_state };
     wal.set_hard_state(state);
     wal.sync()?;
-    state.commit = stored.compacted.index + kept as u64;
+    // An entry in the log can only be replaced together with all later ones.
+    let first_cancelled = cancelled.first().copied().unwrap_or(u64::MAX);
+    for entry in stored.entries.iter_mut().filter(|entry| entry.index >= first_cancelled) {
+        if cancelled.binary_search(&entry.index).is_ok() {
+            *entry = Entry { index: entry.index, ..Entry::default() };
+        }
+        entry.term = term;
+        wal.append(Message::entry(entry));
+    }
+    state.commit = last;
     for change in &changes {
         let index = state.commit + 1;
         let entry = conf_change::propose(0, change);
@@ -68,41 +66,43 @@ pub(super) fn force_new_cluster(
     stored.hard_state = state;
     warn!(
         "commit-index" = state.commit,
-        "discarded-entries" = dropped,
+        "kept-uncommitted-entries" = uncertain,
         "forcing restart member: it removes all other members"
     );
     Ok(())
 }
 
-/// Returns the number of committed entries in the log, and the members after them.
+/// Returns the members at the end of the log, and the indexes of the changes that must become empty entries.
 ///
-/// The commit index on disk may be old. But each entry that the only voter has written is committed.
-fn committed(
+/// Those changes are not known as committed, and would keep this member from starting.
+fn replay(
     id: MemberId,
     stored: &StoredState,
     mut members: Members,
     referee: &Referee<'_, impl StateMachine>,
-) -> Result<(usize, Members), NodeError> {
+) -> Result<(Members, Vec<u64>), NodeError> {
     if !stored.conf_state.voters_outgoing.is_empty() {
         return Err(JOINT);
     }
-    for (position, entry) in stored.entries.iter().enumerate() {
-        if entry.index > stored.hard_state.commit && !voters(&members).eq([id]) {
-            return Ok((position, members));
-        }
-        if entry.entry_type == EntryType::CONF_CHANGE_V2 {
-            return Err(JOINT);
-        }
-        if entry.entry_type == EntryType::CONF_CHANGE {
-            let replayed = referee.replay(&mut members, entry);
-            replayed.map_err(|error| NodeError::Change { index: entry.index, error })?;
+    let mut cancelled = Vec::new();
+    for entry in &stored.entries {
+        let replayed = match entry.entry_type {
+            EntryType::CONF_CHANGE_V2 => Err(JOINT),
+            EntryType::CONF_CHANGE => {
+                let mut changed = members.clone();
+                let replayed = referee.replay(&mut changed, entry).map(|()| changed);
+                replayed.map_err(|error| NodeError::Change { index: entry.index, error })
+            }
+            _ => continue,
+        };
+        let is_harmless = replayed.as_ref().is_ok_and(|changed| !changed.is_removed(id));
+        if is_harmless || entry.index <= stored.hard_state.commit {
+            members = replayed?;
+        } else {
+            cancelled.push(entry.index);
         }
     }
-    Ok((stored.entries.len(), members))
-}
-
-fn voters(members: &Members) -> impl Iterator<Item = MemberId> {
-    members.iter().filter(|(_, member)| !member.is_learner).map(|(id, _)| id)
+    Ok((members, cancelled))
 }
 
 /// Returns the changes that leave only this member. It gets its vote first, because raft needs a voter.

@@ -13,7 +13,7 @@ use super::backlog::{Backlogs, PROBE_BYTES_MAX, WINDOW_BYTES};
 use super::commit_notices::CommitNotices;
 use super::detector::Detector;
 use super::distance::Distance;
-use super::force::{force_new_cluster, take_noted_commit};
+use super::force::force_new_cluster;
 use super::found::{found, found_again};
 use super::handover::Handover;
 use super::job::committed;
@@ -114,9 +114,6 @@ impl<S: StateMachine> Member<S> {
         let is_stale = |term: &u64| is_stale(options, &initial.stored, durable_index, *term);
         let unconfirmed_term = unconfirmed_term.filter(|term| !is_stale(term));
         catch_up_commit(options, &mut initial.stored, durable_index, unconfirmed_term)?;
-        if has_log && options.force_new_cluster {
-            take_noted_commit(&initial.wal, &mut initial.stored)?;
-        }
         let referee = Referee { machine: &machine, learners_max, durable_index };
         review(&referee, &initial, unconfirmed_term);
         let InitialState { mut wal, mut stored, members, .. } = initial;

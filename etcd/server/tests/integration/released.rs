@@ -115,8 +115,8 @@ fn opens_three_members_in_format_5() {
 }
 
 #[test]
-fn a_forced_start_keeps_the_write_that_only_the_witness_of_format_5_calls_committed() {
-    for (has_witness, revision) in [(true, 29), (false, 28)] {
+fn a_forced_start_keeps_the_write_after_the_commit_index_of_format_5() {
+    for has_witness in [true, false] {
         let dir = unpacked("6995ef01/killed");
         if !has_witness {
             std::fs::remove_file(dir.path().join("a/member/wal").join(wal::WITNESS_NAME)).unwrap();
@@ -124,7 +124,7 @@ fn a_forced_start_keeps_the_write_that_only_the_witness_of_format_5_calls_commit
         let member = start_program(dir.path(), "a", &["--force-new-cluster"]).ready();
         let client = until("the member serves", || member.client());
         let found = until("the contents", || wait(contents(&client)).ok());
-        assert!(found.contains(&format!(", revision {revision},")), "{found}");
+        assert!(found.contains(", revision 29,"), "{found}");
     }
 }
 

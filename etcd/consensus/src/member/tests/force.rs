@@ -16,7 +16,7 @@ fn assert_leads_alone(member: &mut Member) {
 }
 
 #[test]
-fn a_voter_or_a_learner_keeps_what_is_committed() {
+fn a_voter_or_a_learner_keeps_its_whole_log() {
     for is_learner in [false, true] {
         let (home, mut member) = start_with(3, |config| {
             config.members[0].is_learner = is_learner;
@@ -42,8 +42,8 @@ fn a_voter_or_a_learner_keeps_what_is_committed() {
         member.close().unwrap();
 
         let member = force(&home.config);
-        assert_eq!(member.raft.log().entry(5).unwrap().data, Some(put(5)));
-        assert_eq!(member.raft.log().last().index, 7 + u64::from(is_learner));
+        assert_eq!(member.raft.log().entry(9).unwrap().data, Some(put(9)));
+        assert_eq!(member.raft.log().last().index, 11 + u64::from(is_learner));
         member.close().unwrap();
         assert_leads_alone(&mut open(&home.config));
         assert_leads_alone(&mut force(&home.config));
@@ -51,13 +51,32 @@ fn a_voter_or_a_learner_keeps_what_is_committed() {
 }
 
 #[test]
-fn a_noted_commit_index_counts_as_far_as_the_log_has_entries_of_its_term() {
-    for ((index, term), kept) in [((8, 2), 8), ((8, 3), 5), ((10, 2), 9), ((4, 2), 5)] {
-        let (home, mut member) = follower_after(append(2, (3, 1), 9, 5));
-        member.wal.note_commit(index, term).unwrap();
+fn no_uncommitted_change_of_members_costs_a_write_or_the_start() {
+    let change = |change| crate::conf_change::propose(0, &change).unwrap();
+    let remove = |id| change(MemberChange::Remove { id: MemberId(id) });
+    let joint =
+        Entry { entry_type: raftwire::raftpb::EntryType::CONF_CHANGE_V2, ..Entry::default() };
+    let tails = [
+        vec![change(MemberChange::AddVoter { id: MemberId(4), urls: urls(4) })],
+        vec![change(MemberChange::AddLearner { id: MemberId(4), urls: urls(4) })],
+        vec![remove(2), remove(3)],
+        vec![remove(1)],
+        vec![remove(2), remove(1), remove(3)],
+        vec![joint],
+    ];
+    for tail in tails {
+        let mut message = append(2, (3, 1), 9, 4);
+        for (entry, change) in message.entries.iter_mut().skip(2).zip(tail) {
+            *entry = Entry { index: entry.index, term: entry.term, ..change };
+        }
+        let (home, member) = follower_after(message);
         member.close().unwrap();
-        // Two entries remove the other members.
-        assert_eq!(force(&home.config).raft.log().last().index, kept + 2);
+        force(&home.config).close().unwrap();
+        let mut member = open(&home.config);
+        assert_leads_alone(&mut member);
+        for index in [5, 9] {
+            assert_eq!(member.raft.log().entry(index).unwrap().data, Some(put(index)));
+        }
     }
 }
 
