@@ -43,8 +43,6 @@ pub struct Applier {
     /// The last applied entry. Locked while an entry is applied.
     applied: Mutex<u64>,
     pub(super) unapplied: Unapplied,
-    /// The time that applying has taken since the last commit.
-    work: Mutex<Duration>,
     storm: Mutex<Storm>,
     /// Locked while a compaction removes old versions.
     cleaning: Mutex<()>,
@@ -96,7 +94,6 @@ impl Applier {
             pace: CommitPace::default(),
             applied,
             unapplied: Unapplied::default(),
-            work: Mutex::default(),
             storm: Mutex::default(),
             cleaning: Mutex::default(),
             compacting: Notify::new(),
@@ -111,7 +108,6 @@ impl Applier {
     }
 
     fn commit_store(&self) -> io::Result<()> {
-        *lock(&self.work) = Duration::ZERO;
         self.state.clear_cluster_change();
         let _timer = self.commit_seconds.start_timer();
         self.store().commit().map_err(|error| io_error(&self.state.file, &error))
@@ -190,7 +186,6 @@ impl StateMachine for Applier {
             self.unapplied.set_applied(committed.index);
         }
         let took = self.now() - begin;
-        *lock(&self.work) += took;
         lock(&self.storm).add(begin, count as u64, self.state.take_revocations());
         self.slow_log.applied(took, count, last);
         Ok(())
@@ -240,7 +235,7 @@ impl StateMachine for Applier {
         // A start of etcd, and its tools, read the members, the version and the users from the file alone.
         let delay = |unsaved| match self.state.has_cluster_change() {
             true => Duration::ZERO,
-            false => pace.delay(waits, unsaved, *lock(&self.work)),
+            false => pace.delay(waits, unsaved),
         };
         Some(self.store().commit_delay(delay)?.max(self.pace.delay_min(waits)))
     }
@@ -371,12 +366,9 @@ mod tests {
         }
     }
 
-    fn only_member(dir: &Path, work: Duration) -> Member<Applier> {
+    fn only_member(dir: &Path) -> Member<Applier> {
         let disk: Arc<dyn Disk> = Arc::new(OsDisk::new());
-        let open = |dir: &Path| {
-            let pace = CommitPace { work, ..CommitPace::default() };
-            Ok(Applier { pace, ..Applier::open(disk.clone(), dir, Options::default())? })
-        };
+        let open = |dir: &Path| Applier::open(disk.clone(), dir, Options::default());
         let mut member =
             Member::open(only_voter(dir), &Default::default(), open, &disk, 1).unwrap();
         turns(&mut member);
@@ -410,7 +402,7 @@ mod tests {
     #[test]
     fn the_database_is_committed_after_a_pause_by_size_and_for_urgent_changes() {
         let dir = tempfile::tempdir().unwrap();
-        let member = &mut only_member(dir.path(), Duration::MAX);
+        let member = &mut only_member(dir.path());
         assert_eq!(ticks_with_jobs(member, 1), [1], "the members have changed");
         propose(member, put(10));
         let syncs = member.syncs();
@@ -427,19 +419,9 @@ mod tests {
     }
 
     #[test]
-    fn entries_that_took_long_are_committed_early() {
-        let dir = tempfile::tempdir().unwrap();
-        let member = &mut only_member(dir.path(), Duration::from_nanos(1));
-        for _ in 0..2 {
-            propose(member, put(10));
-            assert_eq!(ticks_with_jobs(member, 3), [1]);
-        }
-    }
-
-    #[test]
     fn the_thread_of_the_member_never_commits() {
         let dir = tempfile::tempdir().unwrap();
-        let mut member = only_member(dir.path(), Duration::MAX);
+        let mut member = only_member(dir.path());
         // The last one has to wait.
         for _ in 0..5 {
             propose(&mut member, put(UNSAVED_BYTES_MAX / 4));

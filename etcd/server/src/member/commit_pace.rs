@@ -9,14 +9,10 @@ use std::time::Duration;
 pub(crate) struct CommitPace {
     /// The age of the oldest change. Even the smallest commit takes two flushes and several pages.
     pub(crate) interval: Duration,
-    /// Replaces `interval` during a trickle of changes.
-    pub(crate) trickle_interval: Duration,
     /// The number of changes. This and `bytes` limit the memory.
     pub(crate) changes: usize,
     /// The size of the changed keys and values.
     pub(crate) bytes: usize,
-    /// The time that applying the entries has taken. The next start may have to spend it again.
-    pub(crate) work: Duration,
 }
 
 /// The shortest time from one commit to the next, unless the operator has set a shorter interval. It is etcd's interval.
@@ -31,14 +27,13 @@ const QUOTA_PARTS: u64 = 64;
 /// The changes are committed after this time without a new entry, because an operator may copy the file next.
 const QUIET_TIME: Duration = Duration::from_millis(300);
 
-/// Unsaved changes are a trickle if they are smaller than this in all.
-/// A trickle waits longer, because each commit adds about 50 KiB of pages and of the file system's journal.
-const TRICKLE_BYTES_MAX: usize = 48 << 10;
+/// The default interval. Operators copy the file of a running member, and that copy may lack one second of writes.
+/// The rest of that second is for the commit itself, and for a follower to learn of the write.
+const INTERVAL: Duration = Duration::from_millis(700);
 
 impl Default for CommitPace {
     fn default() -> Self {
-        let (interval, work) = (Duration::from_secs(5), Duration::from_millis(500));
-        Self { interval, trickle_interval: 2 * interval, changes: 10_000, bytes: 4 << 20, work }
+        Self { interval: INTERVAL, changes: 10_000, bytes: 4 << 20 }
     }
 }
 
@@ -47,7 +42,7 @@ impl CommitPace {
     pub(crate) fn of(config: &ServiceConfig) -> Self {
         let pace = match config.upkeep.backend_batch_interval {
             Duration::ZERO => Self::default(),
-            interval => Self { interval, trickle_interval: interval, ..Self::default() },
+            interval => Self { interval, ..Self::default() },
         };
         let changes = config.upkeep.backend_batch_limit.try_into().ok().filter(|it| *it > 0);
         let bytes = (config.quota_bytes / QUOTA_PARTS).try_into().unwrap_or(usize::MAX);
@@ -56,27 +51,20 @@ impl CommitPace {
 
     /// Returns the commit limits for the time in which many leases expire.
     ///
-    /// The time spent on applying entries then triggers no commit. The number of changes triggers a
-    /// commit only if the operator has set that limit.
+    /// The number of changes then triggers a commit only if the operator has set that limit.
     pub(super) fn in_storm(self) -> Self {
         let is_default = self.changes == Self::default().changes;
         let changes = if is_default { usize::MAX } else { self.changes };
-        Self { changes, work: Duration::MAX, ..self }
+        Self { changes, ..self }
     }
 
-    /// Returns how long changes of this number and size may still wait. Applying them has taken `work`.
-    pub(super) fn delay(
-        self,
-        waits: CommitWaits,
-        (changes, bytes): (usize, usize),
-        work: Duration,
-    ) -> Duration {
-        if changes >= self.changes || bytes > self.bytes || work >= self.work {
+    /// Returns how long changes of this number and size may still wait.
+    pub(super) fn delay(self, waits: CommitWaits, (changes, bytes): (usize, usize)) -> Duration {
+        if changes >= self.changes || bytes > self.bytes {
             return Duration::ZERO;
         }
-        let interval =
-            if bytes < TRICKLE_BYTES_MAX { self.trickle_interval } else { self.interval };
-        interval.saturating_sub(waits.since_first).min(QUIET_TIME.saturating_sub(waits.since_last))
+        let until_quiet = QUIET_TIME.saturating_sub(waits.since_last);
+        self.interval.saturating_sub(waits.since_first).min(until_quiet)
     }
 
     /// Returns how long even an urgent commit must still wait.
@@ -93,28 +81,23 @@ mod tests {
 
     #[test]
     fn only_steady_writes_defer_the_commit() {
-        // A write of `bytes` comes in each tenth of a second, up to `last`.
-        let due_tenth = |bytes: usize, last: u32| {
+        // A write comes in each tenth of a second, up to `last`.
+        let due_tenth = |last: u32| {
             (0..1000).find(|&tenth| {
                 let mut waits = CommitWaits::default();
                 waits.since_first = tenth * Duration::from_millis(100);
                 waits.since_last = tenth.saturating_sub(last) * Duration::from_millis(100);
-                let size = (1, bytes * last.min(tenth) as usize);
-                CommitPace::default().delay(waits, size, Duration::ZERO).is_zero()
+                CommitPace::default().delay(waits, (1, 250)).is_zero()
             })
         };
-        let due = [(250, 999), (250, 0), (250, 60), (1000, 999)];
-        assert_eq!(due.map(|(bytes, last)| due_tenth(bytes, last)), [100, 3, 63, 50].map(Some));
+        assert_eq!([999, 0, 2].map(due_tenth), [7, 3, 5].map(Some));
     }
 
     #[test]
     fn the_flags_set_the_pace() {
         let (default, interval) = (CommitPace::default(), Duration::from_secs(1));
         for (flag, pace) in [
-            (
-                "--backend-batch-interval=1s",
-                CommitPace { interval, trickle_interval: interval, ..default },
-            ),
+            ("--backend-batch-interval=1s", CommitPace { interval, ..default }),
             ("--backend-batch-interval=-1s", default),
             ("--backend-batch-limit=7", CommitPace { changes: 7, ..default }),
             ("--backend-batch-limit=-1", default),

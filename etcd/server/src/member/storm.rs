@@ -2,7 +2,7 @@
 //!
 //! The number of entries triggers database commits and snapshots. In a storm, both would run often,
 //! rewrite the same pages, and delay the syncs of the log. So the member postpones both for up to
-//! [`TIME_MAX`]. The byte limit of a commit still applies.
+//! [`TIME_MAX`]. The byte limit and the interval of a commit still apply.
 
 use std::time::Duration;
 

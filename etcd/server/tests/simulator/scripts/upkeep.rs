@@ -99,12 +99,32 @@ fn each_database_has_all_writes_half_a_second_after_the_last_one() {
 
 #[test]
 #[ignore = "it is slow without optimisation"]
-fn a_forced_start_has_all_writes_a_tenth_of_a_second_after_the_last_one() {
+fn a_copy_of_a_database_lacks_at_most_a_second_of_answered_writes() {
+    run(9, 3, "", async |cluster, choice| {
+        let pause = [20, 100, 280][(choice % 3) as usize];
+        let (mut client, mut answered, begin) = (Client::new(cluster), Vec::new(), now());
+        while now() - begin < ms(3000) {
+            must_succeed(&mut client, "KV/Put", pair(answered.len(), 10)).await;
+            answered.push(now());
+            sleep(ms(pause)).await;
+            let due = answered.partition_point(|it| *it + ms(1000) <= now());
+            for host in cluster.hosts() {
+                let saved = files::changes(&files::read(&database(host))).len();
+                assert!(saved >= due, "m{} has {saved} of {due} writes", host.number);
+            }
+        }
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_forced_start_has_each_answered_write_of_its_log() {
     run(30, 3, "", async |cluster, choice| {
         let count = write_in_rhythm(cluster, choice).await;
-        let (is_steady, is_killed) = (choice % 5 >= 3, choice % 10 < 5);
-        // During steady writes, the commit index is at first only in the page cache.
-        sleep(ms(if is_steady && !is_killed { 400 } else { 100 })).await;
+        // The quorum of the last write need not include the survivor.
+        // This is enough time to store the write, but not its commit index.
+        sleep(ms(20)).await;
+        let is_killed = choice % 10 < 5;
         let mut held: Vec<_> = cluster.hosts().into_iter().map(Host::hold).collect();
         for host in cluster.hosts() {
             if is_killed { host.kill() } else { host.lose_power() }
@@ -128,7 +148,8 @@ fn steady_writes_cost_one_sync_each_and_an_idle_member_writes_nothing() {
             sleep(ms(200)).await;
         }
         // A put costs four disk operations: a write, its sync, and two writes to the witness.
-        let (count, limit) = (operations() - before, 150 * 4 + 80);
+        // A commit of the database costs about six, and begins at most every 700 ms.
+        let (count, limit) = (operations() - before, 150 * 4 + 30_000 / 700 * 6);
         assert!(count <= limit, "{count} operations of the disk");
         sleep(ms(500)).await;
         let before = operations();
