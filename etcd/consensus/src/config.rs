@@ -136,7 +136,7 @@ pub struct StartOptions {
     /// Whether the state machine answers each request that a client waits for. The default is false.
     ///
     /// The member can then prove that a request was lost with its leader, and answers
-    /// [`Dropped`](crate::ProposeError::Dropped). A request without an answer could otherwise be applied twice.
+    /// [`Lost`](crate::ProposeError::Lost). A request without an answer could otherwise be applied twice.
     pub answers_each_request: bool,
     /// Whether the state may be damaged, so that the member cannot send snapshots. The default is false.
     ///

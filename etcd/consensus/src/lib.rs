@@ -33,7 +33,7 @@ pub use config::EarlyCommit;
 pub use config::{Founder, NodeConfig, StartOptions};
 pub use member::OtherVoter;
 pub use member::{
-    FinishedJob, Job, Member, NodeError, PeerChange, ProposeError, ReadError, SendTo, Status,
+    FinishedJob, Job, Loss, Member, NodeError, PeerChange, ProposeError, ReadError, SendTo, Status,
     Updates,
 };
 pub use membership::{ChangeRefused, MemberChange, MemberInfo, Members};

@@ -180,7 +180,7 @@ impl From<ProposeError> for Error {
             ProposeError::Dropped => Self::NoLeader,
             ProposeError::TooManyRequests => Self::TooManyRequests,
             ProposeError::TooLarge { .. } => Self::RequestTooLarge,
-            ProposeError::Timeout => Self::Timeout,
+            ProposeError::Timeout | ProposeError::Lost(_) => Self::Timeout,
             ProposeError::Stopped => Self::Stopped,
             ProposeError::Refused(refused) => match refused {
                 ChangeRefused::Exists(_) => Self::MemberExists,

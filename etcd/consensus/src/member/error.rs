@@ -100,9 +100,12 @@ pub enum NodeError {
 /// Why a request has no result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum ProposeError {
-    /// There is no leader, or the request was lost with its leader. The request has no effect. Try again after an election.
+    /// There is no leader. The request has not left this member. Try again after an election.
     #[error("not proposed: there is no leader")]
     Dropped,
+    /// The request was lost with its leader. It has no effect.
+    #[error("lost with its leader: the request has no effect")]
+    Lost(Loss),
     /// Waiting requests take too much memory. The request has no effect. Try again later.
     #[error("not proposed: too many requests are waiting; try again later")]
     TooManyRequests,
@@ -125,6 +128,17 @@ pub enum ProposeError {
     /// The member ended. The request may take effect or not.
     #[error("the member ended: the request may take effect or not")]
     Stopped,
+}
+
+/// How a request was lost with its leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loss {
+    /// This member was the leader, and the others have replaced it.
+    Replaced,
+    /// Another member was the leader, and has handed over.
+    Handover,
+    /// Another member was the leader, and has failed.
+    Failure,
 }
 
 /// Why a read has no result.

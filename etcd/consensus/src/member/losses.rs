@@ -1,4 +1,4 @@
-//! Proves that a proposal was lost with its leader, so that the client can make it again.
+//! Proves that a proposal was lost with its leader, and tells the caller how.
 //!
 //! 1. A proposal of term T enters the log in T, or never. A leader appends its own at once. A follower writes T into
 //!    the message, and raft ignores messages of other terms than its own.
@@ -10,8 +10,9 @@
 //!
 //! `docs/design.md` says why a member of etcd cannot panic at such a message.
 
-use super::{Member, ProposeError};
+use super::{Loss, Member, ProposeError};
 use crate::state_machine::StateMachine;
+use raftwire::raftpb::{Message, MessageType};
 use raftwire_raft::Position;
 
 #[derive(Debug, Default)]
@@ -20,18 +21,33 @@ pub(super) struct Losses {
     are_provable: bool,
     /// The last snapshot of a leader that this member has installed since its start.
     pub(super) installed: Position,
+    /// The last term that a handover has ended.
+    handed_over: u64,
 }
 
 impl Losses {
     pub(super) fn new(are_provable: bool) -> Self {
         Self { are_provable, ..Self::default() }
     }
+
+    /// Notes a handover. The successor learns of it from the leader, and the other voters from the successor.
+    pub(super) fn notice_handover(&mut self, message: &Message) {
+        match message.message_type {
+            MessageType::TIMEOUT_NOW => self.handed_over = message.term,
+            // Only a successor's request for votes has a context.
+            MessageType::VOTE if message.context.as_ref().is_some_and(|it| !it.is_empty()) => {
+                self.handed_over = message.term.saturating_sub(1);
+            }
+            _ => {}
+        }
+    }
 }
 
-/// The term and the last installed snapshot at the time of a proposal. See [`Member::ticket`].
+/// The term, the role and the last installed snapshot at the time of a proposal. See [`Member::ticket`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ticket {
     term: u64,
+    is_leader: bool,
     installed_index: u64,
 }
 
@@ -41,16 +57,23 @@ pub(crate) struct ClosedTerms {
     /// The term of the last applied entry. All earlier ones are closed.
     first_open: u64,
     installed: Position,
+    handed_over: u64,
 }
 
 impl ClosedTerms {
     /// Returns the answer for a proposal that has got no outcome, unless one may still come.
     ///
-    /// [`ProposeError::Dropped`] means that it never takes effect. After [`ProposeError::Timeout`] it may have.
+    /// [`ProposeError::Lost`] means that it never takes effect. After [`ProposeError::Timeout`] it may have.
     pub(crate) fn verdict(&self, ticket: Ticket) -> Option<ProposeError> {
         let may_be_in_snapshot =
             self.installed.index != ticket.installed_index && self.installed.term >= ticket.term;
-        let error = if may_be_in_snapshot { ProposeError::Timeout } else { ProposeError::Dropped };
+        let loss = match ticket {
+            Ticket { is_leader: true, .. } => Loss::Replaced,
+            Ticket { term, .. } if term == self.handed_over => Loss::Handover,
+            _ => Loss::Failure,
+        };
+        let error =
+            if may_be_in_snapshot { ProposeError::Timeout } else { ProposeError::Lost(loss) };
         (ticket.term < self.first_open).then_some(error)
     }
 }
@@ -58,16 +81,23 @@ impl ClosedTerms {
 impl<S: StateMachine> Member<S> {
     /// Returns the ticket for the requests and membership changes that are proposed now.
     pub(crate) fn ticket(&self) -> Ticket {
-        Ticket { term: self.raft.term(), installed_index: self.losses.installed.index }
+        Ticket {
+            term: self.raft.term(),
+            is_leader: self.led_term().is_some(),
+            installed_index: self.losses.installed.index,
+        }
     }
 
     /// Returns the terms in which no proposal can get an outcome any more. Returns `None` while outcomes wait for the caller,
     /// or if the state machine does not answer each request.
     pub(crate) fn closed_terms(&self) -> Option<ClosedTerms> {
-        let Losses { are_provable, installed } = self.losses;
+        let Losses { are_provable, installed, handed_over } = self.losses;
         let has_outcomes = !self.updates.applied.is_empty() || !self.updates.changed.is_empty();
-        (are_provable && !has_outcomes)
-            .then_some(ClosedTerms { first_open: self.applied.term, installed })
+        (are_provable && !has_outcomes).then_some(ClosedTerms {
+            first_open: self.applied.term,
+            installed,
+            handed_over,
+        })
     }
 }
 
@@ -77,13 +107,15 @@ mod tests {
 
     #[test]
     fn only_a_snapshot_that_may_have_the_proposal_prevents_the_proof() {
-        let ticket = Ticket { term: 5, installed_index: 100 };
+        let ticket = Ticket { term: 5, is_leader: false, installed_index: 100 };
         let verdict = |first_open, index, term| {
-            ClosedTerms { first_open, installed: Position { index, term } }.verdict(ticket)
+            let installed = Position { index, term };
+            ClosedTerms { first_open, installed, handed_over: 0 }.verdict(ticket)
         };
         assert_eq!([verdict(5, 100, 5), verdict(5, 200, 5)], [None; 2]);
         // The snapshot was installed before the proposal, or ends before its term.
-        assert_eq!([verdict(6, 100, 5), verdict(6, 200, 4)], [Some(ProposeError::Dropped); 2]);
+        let lost = Some(ProposeError::Lost(Loss::Failure));
+        assert_eq!([verdict(6, 100, 5), verdict(6, 200, 4)], [lost; 2]);
         assert_eq!([verdict(6, 200, 5), verdict(6, 200, 6)], [Some(ProposeError::Timeout); 2]);
     }
 }

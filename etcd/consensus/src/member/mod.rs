@@ -31,7 +31,7 @@ mod turn;
 
 pub(crate) use detector::LinkChange;
 pub use divergence::OtherVoter;
-pub use error::{NodeError, ProposeError, ReadError};
+pub use error::{Loss, NodeError, ProposeError, ReadError};
 pub use job::{FinishedJob, Job};
 pub(crate) use losses::{ClosedTerms, Ticket};
 pub(crate) use snapshot_dir::SnapshotDir;

@@ -6,6 +6,7 @@ use crate::json::MemberJson;
 use crate::membership::{ChangeRefused, MemberChange};
 use crate::state_machine::StateMachine;
 use bytes::Bytes;
+use raftwire::MemberId;
 use raftwire::raftpb::Entry;
 use raftwire_raft::Role;
 
@@ -31,6 +32,11 @@ impl<S: StateMachine> Member<S> {
     /// Returns the term, if this member leads.
     pub(crate) fn led_term(&self) -> Option<u64> {
         (self.raft.role() == Role::Leader).then(|| self.raft.term())
+    }
+
+    /// Returns whether this member forwards its proposals to `peer`.
+    pub(crate) fn forwards_to(&self, peer: MemberId) -> bool {
+        self.raft.leader() == Some(peer)
     }
 
     /// Returns whether this member leads and the entries in its memory exceed their limit.

@@ -129,6 +129,7 @@ impl<S: StateMachine> Member<S> {
         let (term, index) = (message.term, message.index);
         let conflict = self.find_conflict(&message);
         self.watch_distance(&message);
+        self.losses.notice_handover(&message);
         let stepped = self.detector.step(&mut self.raft, message);
         let is_from_leader = (self.raft.leader(), self.raft.term()) == (Some(from), term);
         if let Some(index) = conflict.filter(|_| stepped.is_ok() && is_from_leader) {

@@ -77,9 +77,10 @@ type Choice = Box<dyn FnOnce(&[Progress]) -> Option<MemberId> + Send>;
 
 impl ClientRequest {
     /// Returns whether the caller has given up.
-    pub(super) fn is_abandoned(&self) -> bool {
+    fn is_abandoned(&self) -> bool {
         match self {
             Self::Read { answer } | Self::ReadLocally { answer } => answer.is_closed(),
+            Self::Change { answer, .. } => answer.is_closed(),
             Self::HandOver { answer, .. } => answer.is_closed(),
             _ => false,
         }
@@ -183,6 +184,8 @@ pub(super) struct Mailbox<S: StateMachine> {
     pub(super) forced_end: watch::Sender<Option<Position>>,
     /// The term that this member leads, and when a quorum has last confirmed that.
     pub(super) confirmation: watch::Sender<Option<(u64, Instant)>>,
+    /// Notified when messages to the leader may be lost.
+    pub(super) broken_link: Notify,
     last_tick: Mutex<Instant>,
     ids: Arc<RequestIds>,
     queues: Mutex<Queues<S>>,
@@ -218,6 +221,7 @@ impl<S: StateMachine> Mailbox<S> {
             is_far_from_leader: AtomicBool::new(false),
             forced_end: watch::Sender::new(member.forced_end()),
             confirmation: watch::Sender::new(None),
+            broken_link: Notify::new(),
             last_tick: Mutex::new(Instant::now()),
             ids: member.ids(),
             queues: Mutex::default(),
@@ -370,32 +374,27 @@ impl<S: StateMachine> Mailbox<S> {
     }
 
     /// Swaps the queues with the empty ones of the loop. The log has `room` for normal proposals.
+    ///
+    /// Drops the requests whose callers have given up. Such a write could undo a newer one of the same client.
     pub(super) fn swap(&self, taken: &mut Queues<S>, mut room: usize) {
         self.is_woken.store(false, Ordering::Release);
         let mut queues = self.queues();
         std::mem::swap(&mut queues.proposals, &mut taken.proposals);
         std::mem::swap(&mut queues.requests, &mut taken.requests);
         std::mem::swap(&mut queues.inputs, &mut taken.inputs);
-        let is_overloaded = queues.held.len() > room;
+        taken.proposals.retain(|it| !it.is_abandoned());
+        taken.requests.retain(|it| !it.is_abandoned());
         while room > 0
             && let Some(proposal) = queues.held.pop_front()
         {
             queues.proposed_bytes -= counted_bytes(&proposal.data);
-            // An overloaded log has no time for a client that has given up.
-            if !(is_overloaded && proposal.is_abandoned()) {
+            if !proposal.is_abandoned() {
                 taken.proposals.push(proposal);
                 room -= 1;
             }
         }
         self.received_bytes.store(0, Ordering::Relaxed);
         queues.readers.drain(..).for_each(Waker::wake);
-    }
-
-    /// Drops the waiting proposals whose callers have given up. After a stall they would delay all others.
-    pub(super) fn drop_abandoned(&self) {
-        let mut queues = self.queues();
-        queues.held.retain(|it| !it.is_abandoned());
-        queues.proposed_bytes = queues.held.iter().map(|it| counted_bytes(&it.data)).sum();
     }
 
     pub(super) fn next_id(&self) -> u64 {
@@ -536,8 +535,7 @@ mod tests {
         let (mailbox, mut taken) = (mailbox(), Queues::default());
         let group = (0..3_u8).map(|byte| move |_, out: &mut BytesMut| out.extend([byte]));
         let mut answer = mailbox.propose_group(ProposeOptions { term: Some(7), ..NORMAL }, group);
-        // Overload the mailbox. It then drops requests whose client has left, but must keep requests without a result channel.
-        let _waiting = mailbox.propose(NORMAL, |_, _| ());
+        // The mailbox drops requests whose client has left, but must keep requests without a result channel.
         mailbox.swap(&mut taken, 3);
         taken.drop_outdated(7);
         let requests = taken.proposals.iter().map(|it| (it.data[0], it.answer.is_some()));

@@ -157,6 +157,8 @@ impl<S: StateMachine> Node<S> {
     /// `bytes` is the size of the request without the id, and is compared with
     /// [`request_bytes_max`](NodeConfig::request_bytes_max).
     ///
+    /// If the caller drops the future, a request that still waits in this member is never sent.
+    ///
     /// # Errors
     ///
     /// See [`ProposeError`], which also says whether the request may still take effect.
@@ -196,6 +198,11 @@ impl<S: StateMachine> Node<S> {
         group: impl ExactSizeIterator<Item = impl FnOnce(u64, &mut BytesMut)>,
     ) -> oneshot::Receiver<Result<S::Outcome, ProposeError>> {
         self.mailbox().propose_group(options, group)
+    }
+
+    /// Waits until the link to the leader breaks, from this call on. Forwarded requests may be lost then.
+    pub fn broken_link(&self) -> impl Future<Output = ()> {
+        self.mailbox().broken_link.notified()
     }
 
     /// Waits until the state machine has all writes that any member acknowledged before the call.

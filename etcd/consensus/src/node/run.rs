@@ -9,7 +9,7 @@ use super::snapshot_rate::SnapshotRate;
 use super::ticks::Ticks;
 use super::waiters::SharedWaiters;
 use crate::config::NodeConfig;
-use crate::member::{Member, NodeError, PeerChange, ProposeError, Status, Updates};
+use crate::member::{LinkChange, Member, NodeError, PeerChange, ProposeError, Status, Updates};
 use crate::milestone::Milestone;
 use crate::state_machine::StateMachine;
 use raftwire::raftpb::{Message, MessageType};
@@ -174,12 +174,10 @@ impl<S: StateMachine> NodeLoop<S> {
         loop {
             for _ in 0..self.ticks.take() {
                 let since_tick = self.mailbox.last_tick().elapsed();
-                if since_tick.saturating_sub(self.config.tick) > LONG_STALL {
-                    // The only voter needs no stream to commit, and the pause could use up the gap between two stalls.
-                    if !self.member.is_only_voter() {
-                        tokio::time::sleep(RECONNECT_TIME).await;
-                    }
-                    self.mailbox.drop_abandoned();
+                let has_stalled = since_tick.saturating_sub(self.config.tick) > LONG_STALL;
+                // The only voter needs no stream to commit, and the pause could use up the gap between two stalls.
+                if has_stalled && !self.member.is_only_voter() {
+                    tokio::time::sleep(RECONNECT_TIME).await;
                 }
                 self.tick()?;
             }
@@ -416,6 +414,11 @@ impl<S: StateMachine> NodeLoop<S> {
     }
 
     fn take_input(&mut self, input: Input<S>) -> Result<(), NodeError> {
+        if let Input::Unreachable(peer) | Input::Link(peer, LinkChange::Ended) = input
+            && self.member.forwards_to(peer)
+        {
+            self.mailbox.broken_link.notify_waiters();
+        }
         match input {
             Input::Message { message, received_ns } => {
                 // No further heartbeat follows one of an old term, so no tick may wait for that.
@@ -473,7 +476,6 @@ impl<S: StateMachine> NodeLoop<S> {
             ClientRequest::Campaign => self.member.campaign(),
             ClientRequest::Snapshot => self.member.snapshot_now(),
             ClientRequest::TransferLeader { to } => self.member.transfer_leader(to),
-            ClientRequest::HandOver { .. } if request.is_abandoned() => {}
             ClientRequest::HandOver { choose, answer } => {
                 let _ = answer.send(self.member.hand_over(choose));
             }

@@ -212,7 +212,7 @@ impl<T> WaiterMap<Result<T, ProposeError>> {
         verdicts.sort_unstable_by_key(|(request, _)| *request);
         let mut unproven = 0;
         for (request, verdict) in verdicts {
-            unproven += u64::from(verdict != ProposeError::Dropped);
+            unproven += u64::from(verdict == ProposeError::Timeout);
             self.answer(request, Err(verdict));
         }
         unproven

@@ -37,7 +37,7 @@ pub(crate) struct Budgets {
     ///
     /// A leader with 128 MiB of entries in memory drops forwarded requests, and their clients would time out.
     pub(super) large_bytes: Allowance,
-    /// Limits the bytes of large requests that the member sends again after their leader has failed.
+    /// Limits the bytes of the lost requests that the member sends to the next leader.
     ///
     /// Without this limit, the repeated requests could fill a slow link, and new requests would time out.
     /// etcd needs no such limit, because it never repeats a request.
@@ -77,7 +77,7 @@ impl Budgets {
         Self {
             message_bytes: (256 << 20) / divisor as usize,
             large_bytes: Allowance::new(16 << 20),
-            repeated_bytes: Allowance::new(1 << 20),
+            repeated_bytes: Allowance::new(256 << 10),
             lasting_bytes: Allowance::new((32 << 20) / divisor),
             txn_parts: Allowance::new((1 << 17) / divisor),
             range_mib: Allowance::new(512 / divisor),

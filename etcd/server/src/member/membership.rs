@@ -2,7 +2,7 @@
 
 use super::handle::Member;
 use super::leadership::{confirm_term, led_term};
-use super::propose::{deadline_in, explain, with_leader};
+use super::propose::{Repeat, deadline_in, explain, with_leader};
 use crate::error::Error;
 use raftwire::MemberId;
 use raftwire_consensus::{ChangeRefused, MemberChange, ProposeError};
@@ -39,7 +39,8 @@ pub(crate) async fn change(member: &Member, change: MemberChange) -> Result<(), 
     let term = node.with_status(|status| status.term);
     let moves_quorum =
         !matches!(change, MemberChange::AddLearner { .. } | MemberChange::Update { .. });
-    let changed = with_leader(&member.server, deadline_in(member.timeout), || async {
+    let repeat = Some(Repeat { budget: &member.budgets.repeated_bytes, bytes: 0 });
+    let changed = with_leader(&member.server, deadline_in(member.timeout), repeat, || async {
         // The caller's check of the quorum has counted the old leader, which may be dead now.
         if moves_quorum && node.with_status(|status| status.term) != term {
             return Err(ProposeError::Timeout);

@@ -1,12 +1,21 @@
 //! Passes the requests of clients to the log.
+//!
+//! A request waits for a leader, as in etcd. Unlike etcd, a follower may give a lost request to the next leader:
+//!
+//! | the request was lost | the next leader gets it | reason |
+//! |---|---|---|
+//! | in this member's own log | never | a leader that was cut off has not heard its clients leave, and they have written newer values |
+//! | in a handover | always | a sick leader hands over where etcd would keep the request |
+//! | with a failed leader | if it fits into a small budget | a burst may have caused the election, and would cause the next one |
 
+use super::budget::{Allowance, Permit};
 use super::handle::Member;
 use super::server::Server;
 use crate::error::Error;
 use crate::state::{Outcome, Proposal, Success, User};
-use raftwire_consensus::{ProposeError, Status};
+use raftwire_consensus::{Loss, ProposeError, Status};
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -20,13 +29,39 @@ const RETRY_PAUSE: Duration = Duration::from_millis(10);
 /// What happens to a request that is lost with its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OnLoss {
-    /// The next leader gets the request.
+    /// The next leader may get the request.
     Repeat,
     /// The request fails, as in etcd.
     Fail,
 }
 
-/// Executes a request through the log. If a leader loses the request, the next one gets it.
+/// What a lost request needs to go to the next leader.
+#[derive(Clone, Copy)]
+pub(super) struct Repeat<'a> {
+    pub(super) budget: &'a Allowance,
+    pub(super) bytes: usize,
+}
+
+impl<'a> Repeat<'a> {
+    fn of(on_loss: OnLoss, budget: &'a Allowance, bytes: usize) -> Option<Self> {
+        (on_loss == OnLoss::Repeat).then_some(Self { budget, bytes })
+    }
+
+    /// Returns the permit for the next attempt, or `None` if the request must fail.
+    async fn admit(self, loss: Loss) -> Option<Permit> {
+        let Self { budget, bytes } = self;
+        match loss {
+            Loss::Replaced => None,
+            // Only a large request has a task of its own, in which it may wait for a permit.
+            Loss::Handover if bytes < LARGE_BYTES => budget.try_take(0),
+            Loss::Handover => budget.take(bytes).await,
+            Loss::Failure if bytes > budget.size as usize => None,
+            Loss::Failure => budget.try_take(bytes),
+        }
+    }
+}
+
+/// Executes a request through the log.
 ///
 /// Returns the index of its entry, and what the entry has done.
 pub(crate) fn propose(
@@ -47,9 +82,10 @@ pub(crate) async fn propose_with(
     let server = &member.server;
     let term = server.node.with_status(|status| status.term);
     let applied = match proposal.encoded_len() {
-        ..LARGE_BYTES => {
+        bytes @ ..LARGE_BYTES => {
+            let repeat = Repeat::of(on_loss, &member.budgets.repeated_bytes, bytes);
             let submit = || attempt(server, user, proposal.clone(), on_loss);
-            with_leader(server, deadline_in(member.timeout), submit).await
+            with_leader(server, deadline_in(member.timeout), repeat, submit).await
         }
         bytes => submit_large(member, user.cloned(), proposal, bytes, on_loss).await,
     };
@@ -60,8 +96,7 @@ pub(crate) async fn propose_with(
 
 /// Submits a request once.
 ///
-/// With [`OnLoss::Fail`], a request that outlasts its leader times out. Raft reports a loss only when the next leader is
-/// known. So a request that was dropped before that, as during a handover, has not left this member.
+/// With [`OnLoss::Fail`], a request that still waits in this member when its leader is replaced times out too.
 async fn attempt(
     server: &Server,
     user: Option<&User>,
@@ -87,7 +122,7 @@ pub(crate) async fn decide(
     request: impl Into<Proposal>,
 ) -> Result<(), Error> {
     match member.in_time(member.server.submit(user, request.into(), Some(term))).await? {
-        Err(ProposeError::Dropped) => Err(Error::NotLeader),
+        Err(ProposeError::Dropped | ProposeError::Lost(_)) => Err(Error::NotLeader),
         applied => Ok(applied?.1.map(drop)?),
     }
 }
@@ -130,26 +165,29 @@ async fn submit_large(
         let (permit, deadline) =
             waited.map_err(|error| if has_leader() { error } else { ProposeError::Dropped })?;
         let term = server.node.with_status(|status| status.term);
-        let was_lost = AtomicBool::new(false);
+        let permit = Mutex::new(permit);
+        // A request may be lost with its link or its leader. Others must not wait for its timeout.
+        let release = || *permit.lock().unwrap_or_else(PoisonError::into_inner) = None;
         let submit = || async {
             // Without a leader, do not submit the request. Little time may be left after the wait for the permit.
             // If raft refused the request only after the deadline, the client would get a timeout and not retry.
             if !has_leader() {
                 return Err(ProposeError::Dropped);
             }
-            let _turn = if was_lost.load(Relaxed) { Some(repeats.take(bytes).await) } else { None };
-            let before = server.node.with_status(|status| status.term);
-            let applied = attempt(&server, user.as_ref(), proposal.clone(), on_loss).await;
-            // Only a request that was lost with an old leader needs a permit for its next attempt.
-            // A request that has found no leader was never sent, and etcd sends all such requests at once.
-            was_lost.store(server.node.with_status(|now| has_new_leader(now, before)), Relaxed);
-            applied
+            let broken_link = server.node.broken_link();
+            let mut applied = pin!(attempt(&server, user.as_ref(), proposal.clone(), on_loss));
+            tokio::select! {
+                biased;
+                applied = &mut applied => return applied,
+                () = broken_link => release(),
+            }
+            applied.await
         };
-        let mut applied = pin!(with_leader(&server, deadline, submit));
+        let repeat = Repeat::of(on_loss, &repeats, bytes);
+        let mut applied = pin!(with_leader(&server, deadline, repeat, submit));
         tokio::select! {
             applied = &mut applied => return applied,
-            // The old leader may have lost the request. Others must not wait for its timeout.
-            () = server.node.wait_for(|status| status.term != term) => drop(permit),
+            () = server.node.wait_for(|status| status.term != term) => release(),
         }
         applied.await
     });
@@ -187,20 +225,27 @@ pub(super) fn deadline_in(timeout: Duration) -> Instant {
 
 /// Calls `propose` again as long as the request provably has no effect.
 ///
-/// Raft drops it during an election or a handover. It can also be lost when the leader fails.
+/// Raft drops it during an election or a handover. A lost request times out at once, unless `repeat` admits it.
 /// At the deadline, the error is [`ProposeError::Dropped`] only if no attempt can still take effect.
 pub(super) async fn with_leader<T, F>(
     server: &Server,
     deadline: Instant,
+    repeat: Option<Repeat<'_>>,
     propose: impl Fn() -> F,
 ) -> Result<T, ProposeError>
 where
     F: Future<Output = Result<T, ProposeError>>,
 {
-    let mut is_first = true;
+    let (mut is_first, mut permit) = (true, None);
     loop {
         match timeout_at(deadline, propose()).await.map_err(|_| ProposeError::Timeout)? {
             Err(ProposeError::Dropped) => {}
+            Err(ProposeError::Lost(loss)) => {
+                drop(permit.take());
+                let admitted =
+                    timeout_at(deadline, repeat.ok_or(ProposeError::Timeout)?.admit(loss));
+                permit = Some(admitted.await.ok().flatten().ok_or(ProposeError::Timeout)?);
+            }
             answer => return answer,
         }
         // A loss is reported only when the next leader is ready. So the first retry needs no pause.

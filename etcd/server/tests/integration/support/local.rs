@@ -279,7 +279,7 @@ impl Cluster<Local> {
         until(&format!("a put of {key} through member {id}"), || {
             match self.try_put(id, key, value) {
                 Ok(()) => Some(()),
-                Err(ProposeError::Dropped | ProposeError::Timeout) => None,
+                Err(ProposeError::Dropped | ProposeError::Lost(_) | ProposeError::Timeout) => None,
                 Err(error) => panic!("{error}"),
             }
         });
@@ -319,7 +319,8 @@ impl Cluster<Local> {
     pub(crate) fn change(&self, id: u64, change: &MemberChange) {
         until(&format!("{change:?} through member {id}"), || match self.try_change(id, change) {
             Ok(()) => Some(()),
-            Err(ProposeError::Dropped | ProposeError::Refused(ChangeRefused::Pending)) => None,
+            Err(ProposeError::Dropped | ProposeError::Lost(_)) => None,
+            Err(ProposeError::Refused(ChangeRefused::Pending)) => None,
             Err(error) => panic!("{change:?}: {error}"),
         });
     }
