@@ -591,7 +591,7 @@ fn large_writes_that_are_lost_with_a_leader_do_not_hold_up_new_writes() {
                 must_succeed(client, "KV/Put", plain_put("small", "")).await;
                 let longest = slowest_small_put(client, ms(10_000)).await;
                 assert!(longest < ms(3000), "a small write took {longest:?}");
-                assert!(exists(client, "large").await);
+                assert!(!exists(client, "large").await);
             })
             .await;
         });

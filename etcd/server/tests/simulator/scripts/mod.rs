@@ -9,6 +9,7 @@
 //! catching_up   a follower behind a slow link, while clients write
 //! leases     when leases end, and who gets a lock next
 //! late_writes   withdrawals and alarms that outlive their reason
+//! lost_writes   writes that are lost or given up
 //! users      tokens, and the rights to leases and to maintenance
 //! quota      a full database, and stalled backups
 //! memory     queues stay within their limits when a client, a follower or a disk stands still
@@ -26,6 +27,7 @@ mod distance;
 mod failover;
 mod late_writes;
 mod leases;
+mod lost_writes;
 mod memory;
 mod mending;
 mod purging;
