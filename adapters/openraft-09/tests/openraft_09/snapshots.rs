@@ -14,6 +14,7 @@ use std::assert_matches;
 use std::io::{self, Cursor, Read};
 
 /// Sends a snapshot, which the node ignores as outdated. Returns the node's vote.
+#[allow(clippy::result_large_err, reason = "it is the error of openraft")]
 async fn send(
     client: &mut impl RaftNetwork<Types>,
     leader: u64,
