@@ -6,8 +6,6 @@
 pub enum Milestone {
     /// The member has won an election.
     Elected,
-    /// The member has evidence that its leader is gone.
-    SuspectsLeader,
     /// The leader has vouched for entries, so that a follower can commit them early.
     Vouches,
     /// The member has saved a snapshot, and has removed old files.

@@ -84,8 +84,6 @@ pub enum Incident {
     FailedToJoin,
     /// It has ended without waiting any longer for its own thread.
     FailedToStop,
-    /// The leader starts a leadership transfer, because its disk is slow or hangs.
-    SteppedAside,
     /// The member has stopped, and waits for free disk space.
     AwaitsRoom,
     /// The member has replaced its damaged database.

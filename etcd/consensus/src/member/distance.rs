@@ -158,6 +158,7 @@ impl<S: StateMachine> Member<S> {
         let is_on = distance.setting != EarlyCommit::Off;
         if is_answer {
             let (peer, stance) = (message.from, distance.hear_answer(message));
+            self.hear_timeout(message);
             match (self.raft.set_stance(peer, stance) && is_on, stance) {
                 (true, Stance::Waits) => info!(%peer, "a far follower may commit early"),
                 (true, Stance::Refuses | Stance::Reads { .. }) => {

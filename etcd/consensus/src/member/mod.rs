@@ -27,15 +27,16 @@ mod status;
 #[cfg(test)]
 mod tests;
 mod transfers;
+mod trust;
 mod turn;
 
-pub(crate) use detector::LinkChange;
 pub use divergence::OtherVoter;
 pub use error::{Loss, NodeError, ProposeError, ReadError};
 pub use job::{FinishedJob, Job};
 pub(crate) use losses::{ClosedTerms, Ticket};
 pub(crate) use snapshot_dir::SnapshotDir;
 pub use status::Status;
+pub(crate) use trust::Confirmation;
 
 use crate::config::NodeConfig;
 use crate::log_limit::LogLimit;
@@ -49,7 +50,7 @@ use crate::trace::Recorder;
 use acks::Acks;
 use backlog::Backlogs;
 use commit_notices::CommitNotices;
-use detector::{Detector, SLOTS_PER_TICK};
+use detector::Detector;
 use distance::Distance;
 use handover::Handover;
 use late_writes::LateWrites;
@@ -216,7 +217,7 @@ impl<S: StateMachine> Member<S> {
             || self.late_writes.is_note_sync_due()
             || self.unnoted_vouch().is_some()
             || self.can_apply_here()
-            || self.logged_leader != self.standing()
+            || self.logged_leader != (raft.leader(), raft.role())
             || self.reads.are_due(self)
     }
 
@@ -274,34 +275,9 @@ impl<S: StateMachine> Member<S> {
         self.raft.report_unreachable(peer);
     }
 
-    /// Tells the member what has happened to its connections with `peer`.
-    pub(crate) fn report_link(&mut self, peer: MemberId, change: LinkChange) {
-        if change == LinkChange::Ended {
-            self.forget_distance(peer);
-        }
-        self.detector.report_link(&mut self.raft, peer, change);
-    }
-
-    /// Returns the length of the [detector's](detector) current slot. Call [`end_slot`](Self::end_slot) after this time.
-    pub(crate) fn slot(&self) -> Option<Duration> {
-        self.detector.counts_slots(&self.raft).then(|| self.config.tick / SLOTS_PER_TICK)
-    }
-
-    pub(crate) fn end_slot(&mut self) {
-        self.detector.end_slot(&mut self.raft);
-    }
-
-    /// Returns whether the member suspects its leader. It drops proposals meanwhile.
-    pub(crate) fn suspects_leader(&self) -> bool {
-        self.detector.suspect(&self.raft).is_some()
-    }
-
-    /// Returns the leader and the role that clients see. A false suspicion must fail no call and no health check.
-    fn standing(&self) -> (Option<MemberId>, Role) {
-        match self.detector.suspect(&self.raft) {
-            Some(leader) => (Some(leader), Role::Follower),
-            None => (self.raft.leader(), self.raft.role()),
-        }
+    /// Tells the member that a stream to or from `peer` has ended.
+    pub(crate) fn report_ended_stream(&mut self, peer: MemberId) {
+        self.forget_distance(peer);
     }
 
     /// Returns the state machine.

@@ -16,11 +16,11 @@
 //! ms.
 
 use super::Member;
+use super::trust::Trust;
 use crate::state_machine::StateMachine;
 use bytes::Bytes;
 use raftwire_raft::{Position, Role};
 use std::collections::VecDeque;
-use std::time::Duration;
 
 /// After this many ticks the member asks the leader again. With ticks of 100 ms that is 500 ms.
 const RETRY_TICKS: u32 = 5;
@@ -33,6 +33,7 @@ pub(super) struct Reads {
     asked_term: u64,
     confirmed: Vec<ConfirmedReads>,
     pub(super) now_ticks: u64,
+    pub(super) trust: Trust,
 }
 
 /// A read that a client waits for.
@@ -117,11 +118,6 @@ impl<S: StateMachine> Member<S> {
         self.raft.role() != Role::Leader || self.raft.is_promotable()
     }
 
-    /// Returns the term that this member leads, and when a quorum has last confirmed that.
-    pub(crate) fn confirmation(&self) -> Option<(u64, Duration)> {
-        Some((self.raft.term(), self.raft.confirmed_at()?))
-    }
-
     /// Asks the leader to confirm all new reads, with one context.
     pub(super) fn start_reads(&mut self) {
         if !self.reads.are_due(self) {
@@ -144,10 +140,20 @@ impl<S: StateMachine> Member<S> {
         self.find_readable();
     }
 
-    /// Starts a read that waits only for the entries that this member knows to be committed.
+    /// Returns the last entry that this member knows to be committed, or that a follower may have committed early.
+    fn last_visible(&self) -> u64 {
+        self.raft.log().committed().max(self.raft.last_vouched())
+    }
+
+    /// Returns whether [`read_locally`](Self::read_locally) would have to wait.
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.applied.index < self.last_visible()
+    }
+
+    /// Starts a read that waits only for the entries that this member knows to be visible.
     pub(crate) fn read_locally(&mut self, request: u64) {
         let deadline_ticks = self.reads.now_ticks + self.config.request_ticks();
-        let (index, term) = (self.raft.log().committed(), self.raft.term());
+        let (index, term) = (self.last_visible(), self.raft.term());
         let reads = vec![PendingRead { request, deadline_ticks }];
         self.reads.confirmed.push(ConfirmedReads { index, term, reads });
         self.find_readable();

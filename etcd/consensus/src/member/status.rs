@@ -57,7 +57,7 @@ impl<S: StateMachine> Member<S> {
     pub fn update_status(&self, status: &mut Status) {
         let raft = &self.raft;
         status.id = self.config.id;
-        (status.leader, status.role) = self.standing();
+        (status.leader, status.role) = (raft.leader(), raft.role());
         status.term = raft.term();
         status.commit = raft.log().committed();
         status.applied = self.applied.index;

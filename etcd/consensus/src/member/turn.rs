@@ -143,6 +143,7 @@ impl<S: StateMachine> Member<S> {
             self.complete_heartbeat(&mut message);
         }
         self.distance.complete(&mut message);
+        self.tell_timeout(&mut message);
         if self.raft.role() == Role::Leader {
             self.notices.send_or_hold(message, send);
         } else {
@@ -158,7 +159,7 @@ impl<S: StateMachine> Member<S> {
     }
 
     fn log_leader(&mut self) {
-        let (leader, role) = self.standing();
+        let (leader, role) = (self.raft.leader(), self.raft.role());
         if self.logged_leader == (leader, role) {
             return;
         }

@@ -2,7 +2,7 @@
 
 use super::waiters::Answer;
 use crate::member::{
-    FinishedJob, LinkChange, Member, NodeError, ProposeError, ReadError, SnapshotDir, Status,
+    Confirmation, FinishedJob, Member, NodeError, ProposeError, ReadError, SnapshotDir, Status,
 };
 use crate::membership::MemberChange;
 use crate::request_ids::RequestIds;
@@ -99,7 +99,7 @@ pub(super) enum Input<S: StateMachine> {
         state: ReceivedState,
     },
     Unreachable(MemberId),
-    Link(MemberId, LinkChange),
+    StreamEnded(MemberId),
     /// The transfer of a snapshot to a peer has ended.
     SnapshotSent {
         peer: MemberId,
@@ -182,8 +182,9 @@ pub(super) struct Mailbox<S: StateMachine> {
     pub(super) election_end: AtomicU64,
     pub(super) is_far_from_leader: AtomicBool,
     pub(super) forced_end: watch::Sender<Option<Position>>,
-    /// The term that this member leads, and when a quorum has last confirmed that.
-    pub(super) confirmation: watch::Sender<Option<(u64, Instant)>>,
+    pub(super) confirmation: watch::Sender<Option<Confirmation<Instant>>>,
+    /// Whether a client may know of entries that this member has not applied.
+    pub(super) has_backlog: AtomicBool,
     /// Notified when messages to the leader may be lost.
     pub(super) broken_link: Notify,
     last_tick: Mutex<Instant>,
@@ -221,6 +222,7 @@ impl<S: StateMachine> Mailbox<S> {
             is_far_from_leader: AtomicBool::new(false),
             forced_end: watch::Sender::new(member.forced_end()),
             confirmation: watch::Sender::new(None),
+            has_backlog: AtomicBool::new(true),
             broken_link: Notify::new(),
             last_tick: Mutex::new(Instant::now()),
             ids: member.ids(),

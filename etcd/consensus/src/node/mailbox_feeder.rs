@@ -1,7 +1,6 @@
 //! Puts messages and events of the transport into the mailbox.
 
 use super::mailbox::{Input, Mailbox};
-use crate::member::LinkChange;
 use crate::state_machine::StateMachine;
 use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType};
@@ -67,16 +66,14 @@ impl<S: StateMachine> MessageHandler<Message> for MailboxFeeder<S> {
             Event::Read { peer, kind, .. } => self.mailbox.recorder.received(*peer, *kind),
             Event::Written { peer, kind, .. } => self.mailbox.recorder.wrote(*peer, *kind),
             Event::Delivered { .. } => self.mailbox.wake(),
-            Event::Opened { peer, .. } => {
+            Event::Opened { .. } => {
                 self.mailbox.open_streams.fetch_add(1, Ordering::Relaxed);
-                self.report(Input::Link(*peer, LinkChange::Opened));
             }
             Event::Ended { peer, .. } => {
                 self.mailbox.open_streams.fetch_sub(1, Ordering::Relaxed);
-                self.report(Input::Link(*peer, LinkChange::Ended));
+                self.report(Input::StreamEnded(*peer));
             }
             Event::Lost { peer, .. } => self.report(Input::Unreachable(*peer)),
-            Event::Gone { peer, .. } => self.report(Input::Link(*peer, LinkChange::Refused)),
             Event::SnapshotWritten { peer, .. } => {
                 self.report(Input::SnapshotSent { peer: *peer, is_received: true });
             }

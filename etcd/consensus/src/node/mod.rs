@@ -19,7 +19,6 @@ mod mailbox;
 mod mailbox_feeder;
 mod panic;
 mod run;
-mod slot_timer;
 mod snapshot_rate;
 #[cfg(test)]
 mod tests;
@@ -27,7 +26,7 @@ mod ticks;
 mod waiters;
 
 use crate::config::{NodeConfig, StartOptions};
-use crate::member::{Member, NodeError, ProposeError, ReadError, Status};
+use crate::member::{Confirmation, Member, NodeError, ProposeError, ReadError, Status};
 use crate::membership::MemberChange;
 use crate::metrics::Metrics;
 use crate::state_machine::StateMachine;
@@ -215,30 +214,37 @@ impl<S: StateMachine> Node<S> {
         answer.await.unwrap_or(Err(ReadError::Stopped))
     }
 
-    /// Waits until the state machine has all entries that this member knows to be committed. It asks no other member.
+    /// Waits until the state machine has all entries that this member knows to be committed, also early. It asks no other member.
     ///
     /// # Errors
     ///
     /// See [`ReadError`].
     pub async fn read_locally(&self) -> Result<(), ReadError> {
+        // The member's thread may be in a long sync.
+        if !self.mailbox().has_backlog.load(Ordering::Acquire) {
+            return Ok(());
+        }
         let answer = self.mailbox().ask(|answer| ClientRequest::ReadLocally { answer });
         answer.await.unwrap_or(Err(ReadError::Stopped))
     }
 
-    /// Returns when this leader of `term` has sent the latest heartbeats that a quorum has answered.
-    ///
-    /// Any later leader is elected after that time.
+    /// Returns whether this leader of `term` has heard a quorum within the shortest election timeout of any voter.
     #[must_use]
-    pub fn confirmed_at(&self, term: u64) -> Option<Instant> {
-        self.mailbox().confirmation.borrow().filter(|(led, _)| *led == term).map(|(_, sent)| sent)
+    pub fn is_trusted(&self, term: u64) -> bool {
+        let last = *self.mailbox().confirmation.borrow();
+        last.is_some_and(|it| it.term == term && Instant::now() < it.trusted_until)
     }
 
-    /// Waits until [`confirmed_at`](Self::confirmed_at) is later than the start of this call. Waits forever if the term ends first.
-    pub async fn next_confirmation(&self, term: u64) {
-        let now = Instant::now();
-        let is_new = |it: &Option<_>| it.is_some_and(|(led, sent)| led == term && now < sent);
+    /// Waits until the leader [is trusted](Self::is_trusted), or a quorum has answered heartbeats from after this call.
+    ///
+    /// Waits forever if the term ends first.
+    pub async fn until_trusted(&self, term: u64) {
+        let begin = Instant::now();
+        let holds = |it: Confirmation<Instant>| {
+            it.term == term && (begin < it.sent || Instant::now() < it.trusted_until)
+        };
         // The sender lives as long as this node, so there is no error.
-        let _ = self.mailbox().confirmation.subscribe().wait_for(is_new).await;
+        let _ = self.mailbox().confirmation.subscribe().wait_for(|it| it.is_some_and(holds)).await;
     }
 
     /// Returns whether the leader has lately found that this follower is far from it.

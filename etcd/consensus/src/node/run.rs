@@ -4,12 +4,11 @@ use super::apply_thread::{ApplyThread, BATCH_ENTRIES_MIN};
 use super::late_timer::LateTimer;
 use super::mailbox::{ClientRequest, Input, Mailbox, QueuedRequest, Queues};
 use super::panic::catch_panic;
-use super::slot_timer::SlotTimer;
 use super::snapshot_rate::SnapshotRate;
 use super::ticks::Ticks;
 use super::waiters::SharedWaiters;
 use crate::config::NodeConfig;
-use crate::member::{LinkChange, Member, NodeError, PeerChange, ProposeError, Status, Updates};
+use crate::member::{Confirmation, Member, NodeError, PeerChange, ProposeError, Status, Updates};
 use crate::milestone::Milestone;
 use crate::state_machine::StateMachine;
 use raftwire::raftpb::{Message, MessageType};
@@ -54,7 +53,7 @@ pub(super) async fn run<S: StateMachine>(
         voters_changed: true,
         published_ends: (0, 0),
         published_confirmation: None,
-        slow_turn_end: None,
+        last_sync: Duration::ZERO,
         removed_ticks: 0,
         jobs: JoinSet::new(),
     };
@@ -118,11 +117,9 @@ struct NodeLoop<S: StateMachine> {
     voters_changed: bool,
     /// The commit index and the log's last index, as the loop has last published them.
     published_ends: (u64, u64),
-    published_confirmation: Option<(u64, Duration)>,
-    /// The time at which the loop finished its last turn. `None` unless that turn was slow.
-    ///
-    /// A turn includes a sync of the log. It is slow if it takes over a quarter of an election timeout.
-    slow_turn_end: Option<Duration>,
+    published_confirmation: Option<Confirmation<Duration>>,
+    /// How long the last turn has taken from its sync of the log on.
+    last_sync: Duration,
     /// The ticks since the cluster removed this member.
     removed_ticks: u32,
     jobs: JoinSet<()>,
@@ -152,7 +149,6 @@ impl<S: StateMachine> NodeLoop<S> {
         // The first turns apply the log, and with it the changes of members.
         self.make_turns().await?;
         self.member.campaign_if_alone();
-        let mut slots = SlotTimer::default();
         loop {
             self.make_turns().await?;
             if self.is_stopping {
@@ -161,7 +157,6 @@ impl<S: StateMachine> NodeLoop<S> {
             let mailbox = self.mailbox.clone();
             tokio::select! {
                 biased;
-                () = slots.end_of(self.member.slot()) => self.member.end_slot(),
                 () = self.ticks.wait() => {}
                 () = mailbox.woken() => {}
                 () = self.late_timer.wait(self.member.next_late_write()) => {}
@@ -191,15 +186,10 @@ impl<S: StateMachine> NodeLoop<S> {
             }
             if self.member.has_work() {
                 let begin = Instant::now();
-                let waited = self.make_turn().await?;
-                let took = begin.elapsed();
-                // After a slow turn, the leader waits for a quorum in the next turn.
-                // That waiting time must not make the next turn count as slow too.
-                let was_slow = took.saturating_sub(waited) > self.config.election_timeout() / 4;
-                self.slow_turn_end = was_slow.then(|| self.late_timer.now());
+                self.make_turn().await?;
                 // Clients that got an answer can make their next request now. Then the next append
                 // carries both the new entries and the commit index.
-                yield_after_turn(took).await;
+                yield_after_turn(begin.elapsed()).await;
             } else if self.mailbox.is_empty(self.room()) {
                 self.send_commit_notices();
                 return Ok(());
@@ -230,9 +220,9 @@ impl<S: StateMachine> NodeLoop<S> {
         Ok(())
     }
 
-    /// Returns how many proposals the member can take. They wait in the mailbox while it suspects its leader.
+    /// Returns how many proposals the member can take.
     fn room(&self) -> usize {
-        if self.member.suspects_leader() { 0 } else { self.waiters.lock().room() }
+        self.waiters.lock().room()
     }
 
     /// Proposes waiting requests in one message.
@@ -267,9 +257,7 @@ impl<S: StateMachine> NodeLoop<S> {
     }
 
     /// Makes one turn. See [`Member`].
-    ///
-    /// Returns the time that the leader spent waiting for a quorum.
-    async fn make_turn(&mut self) -> Result<Duration, NodeError> {
+    async fn make_turn(&mut self) -> Result<(), NodeError> {
         let (transport, mailbox) = (self.transport.clone(), self.mailbox.clone());
         let mut snapshots = Vec::new();
         let send = &mut |message: &Message| match message.message_type == MessageType::SNAP {
@@ -280,39 +268,37 @@ impl<S: StateMachine> NodeLoop<S> {
             self.member.begin_turn(send);
             self.member.apply_requests()
         })??;
+        self.publish_log_ends();
         self.handle_updates();
         // Let the stream writers run before the fsync blocks this thread.
         yield_once().await;
-        let waited = match self.slow_turn_end {
-            Some(since) => self.hear_quorum(since).await?,
-            None => Duration::ZERO,
-        };
+        if self.last_sync > self.config.tick {
+            self.hear_quorum().await?;
+        }
+        let begin = Instant::now();
         catch_panic(|| {
             self.member.persist(send)?;
             self.publish_log_ends();
             self.member.end_turn()
         })??;
+        self.last_sync = begin.elapsed();
         snapshots.into_iter().for_each(|snapshot| self.send_snapshot(snapshot));
         self.handle_updates();
         self.mailbox.syncs.store(self.member.syncs(), Ordering::Relaxed);
         self.publish_status();
-        Ok(waited)
+        Ok(())
     }
 
-    /// Waits until a quorum has answered heartbeats that were sent after `since`.
+    /// Lets a leader read the answers to its new heartbeats, if its trust would not outlast another slow sync.
     ///
-    /// Returns the time spent waiting.
-    ///
-    /// The leader renews leases only if a quorum has answered recent heartbeats. It cannot read answers during a sync
-    /// of its log. After a slow sync, the answers are too old. So the leader reads them before it starts the sync.
-    ///
-    /// The leader waits only if a lease renewal or a leadership check is pending. It waits for at most one tick.
-    /// All other inputs stay queued, so that no entry is committed before the leader has begun to write it.
-    async fn hear_quorum(&mut self, since: Duration) -> Result<Duration, NodeError> {
-        let (begin, tick) = (Instant::now(), self.config.tick);
-        while let Some((term, at)) = self.member.confirmation()
-            && at < since
-            && self.mailbox.confirmation.receiver_count() > 0
+    /// The leader renews leases only while it trusts its quorum, and it cannot read answers during a sync.
+    /// It waits for at most one tick. All other inputs stay queued, so that no entry is committed before the leader
+    /// has begun to write it.
+    async fn hear_quorum(&mut self) -> Result<(), NodeError> {
+        let (begin, tick, now) = (Instant::now(), self.config.tick, self.late_timer.now());
+        while let Some(Confirmation { term, sent, trusted_until }) = self.published_confirmation
+            && sent + tick < now
+            && trusted_until < now + self.last_sync
             && begin.elapsed() < tick
         {
             let answers = self.mailbox.take_heartbeat_answers(term);
@@ -322,7 +308,7 @@ impl<S: StateMachine> NodeLoop<S> {
             answers.into_iter().try_for_each(|answer| self.take_input(answer))?;
             self.publish_confirmation();
         }
-        Ok(begin.elapsed())
+        Ok(())
     }
 
     /// Answers clients, and updates the peers of the transport.
@@ -375,6 +361,7 @@ impl<S: StateMachine> NodeLoop<S> {
     ///
     /// Publishes the last index before its fsync, so that background work can see that a write is in progress.
     fn publish_log_ends(&mut self) {
+        self.mailbox.has_backlog.store(self.member.has_backlog(), Ordering::Release);
         let (commit, last_index) = self.member.log_ends();
         if std::mem::replace(&mut self.published_ends, (commit, last_index)) != (commit, last_index)
         {
@@ -386,10 +373,14 @@ impl<S: StateMachine> NodeLoop<S> {
     }
 
     fn publish_confirmation(&mut self) {
-        let confirmation = self.member.confirmation();
+        let confirmation = self.member.confirmation(self.late_timer.now());
         if std::mem::replace(&mut self.published_confirmation, confirmation) != confirmation {
-            let with_instant = |(term, at)| (term, self.late_timer.instant(at));
-            self.mailbox.confirmation.send_replace(confirmation.map(with_instant));
+            let with_instants = |Confirmation { term, sent, trusted_until }| {
+                let [sent, trusted_until] =
+                    [sent, trusted_until].map(|it| self.late_timer.instant(it));
+                Confirmation { term, sent, trusted_until }
+            };
+            self.mailbox.confirmation.send_replace(confirmation.map(with_instants));
         }
     }
 
@@ -414,7 +405,7 @@ impl<S: StateMachine> NodeLoop<S> {
     }
 
     fn take_input(&mut self, input: Input<S>) -> Result<(), NodeError> {
-        if let Input::Unreachable(peer) | Input::Link(peer, LinkChange::Ended) = input
+        if let Input::Unreachable(peer) | Input::StreamEnded(peer) = input
             && self.member.forwards_to(peer)
         {
             self.mailbox.broken_link.notify_waiters();
@@ -431,7 +422,7 @@ impl<S: StateMachine> NodeLoop<S> {
             }
             Input::Snapshot { message, state } => self.member.receive_snapshot(message, state)?,
             Input::Unreachable(peer) => self.member.report_unreachable(peer),
-            Input::Link(peer, change) => self.member.report_link(peer, change),
+            Input::StreamEnded(peer) => self.member.report_ended_stream(peer),
             Input::SnapshotSent { peer, is_received } => {
                 self.member.report_snapshot(peer, is_received);
             }

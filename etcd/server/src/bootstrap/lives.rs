@@ -82,7 +82,6 @@ fn run(config: &mut Config) -> Result<(), StartError> {
         "early-commit" = ?config.early_commit,
         "peer-compression" = config.service.upkeep.compresses(),
         "mend" = config.mends,
-        "strict-renewals" = config.has_strict_renewals,
         "memory-limit" = config.host.memory_bytes,
         "settings" = config.origins(),
         "starting a member"

@@ -219,17 +219,9 @@ fn start(
         ports.start_server(node, &options, disk, &config.service, prepare).map_err(failed)?;
     let member = Member::new(server, config.service.clone(), &config.host);
     let (world, health) = (config.world.clone(), Health::new(watch.clone()));
-    let Config { mends: gives_copies, has_strict_renewals, .. } = *config;
     let (is_suspect, is_verified) = (member.store().is_suspect(), member.store().is_verified());
-    let member = Member {
-        world,
-        health,
-        gives_copies,
-        has_strict_renewals,
-        is_suspect,
-        is_verified,
-        ..member
-    };
+    let member =
+        Member { world, health, gives_copies: config.mends, is_suspect, is_verified, ..member };
     if is_suspect {
         member.health.advance(Condition::after_damage);
     }

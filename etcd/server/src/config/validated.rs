@@ -26,7 +26,6 @@ const CLIENT_THREADS_MAX: usize = 64;
 
 const EARLY_COMMIT: &str = "RAFTWIRE_EARLY_COMMIT";
 const MEND: &str = "RAFTWIRE_MEND";
-const STRICT_RENEWALS: &str = "RAFTWIRE_STRICT_RENEWALS";
 
 /// etcd's default for `--initial-cluster`.
 const DEFAULT_CLUSTER: &str = "default=http://localhost:2380";
@@ -85,8 +84,6 @@ pub(crate) struct Config {
     pub(crate) early_commit: EarlyCommit,
     /// Whether the member fetches and sends copies that replace a damaged database.
     pub(crate) mends: bool,
-    /// Whether each renewal of a lease asks a quorum.
-    pub(crate) has_strict_renewals: bool,
 }
 
 impl Config {
@@ -108,18 +105,8 @@ impl Config {
         values.advertise_client_urls = urls::published(&values.advertise_client_urls);
         let early_commit = early_commit(std::env::var_os(EARLY_COMMIT))?;
         let mends = is_on(MEND, std::env::var_os(MEND), true)?;
-        let has_strict_renewals = is_on(STRICT_RENEWALS, std::env::var_os(STRICT_RENEWALS), false)?;
         let world = Arc::new(OsWorld::default());
-        let config = Self {
-            values,
-            given,
-            host,
-            world,
-            client_threads,
-            early_commit,
-            mends,
-            has_strict_renewals,
-        };
+        let config = Self { values, given, host, world, client_threads, early_commit, mends };
         if config.listen_peer_urls.is_empty() {
             return Err(ConfigError::NoPeerUrl(config.origin("listen-peer-urls")));
         }

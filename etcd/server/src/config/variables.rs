@@ -50,11 +50,6 @@ pub(super) const OWN: &[(&str, &str, &str)] = &[
         "0",
         "How fast the member sends snapshots, unless the load needs more. 0 means no limit",
     ),
-    (
-        "RAFTWIRE_STRICT_RENEWALS",
-        "false",
-        "Whether the leader asks a quorum for each renewal of a lease. Each then takes a round trip more",
-    ),
 ];
 
 /// Returns the variable for a flag.

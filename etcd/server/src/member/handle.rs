@@ -45,8 +45,6 @@ pub(crate) struct Member {
     pub(crate) counters: Counters,
     /// Whether a damaged member may fetch a copy of the database.
     pub(crate) gives_copies: bool,
-    /// Whether each renewal asks a quorum.
-    pub(crate) has_strict_renewals: bool,
     /// Whether the member has started with a damaged database, only to vote.
     pub(crate) is_suspect: bool,
     /// Whether the database had valid checksums at the start.
@@ -74,7 +72,6 @@ impl Member {
             health: Health::default(),
             counters: Counters::new(),
             gives_copies: false,
-            has_strict_renewals: false,
             is_suspect: false,
             is_verified: false,
             copy_token: watch::Sender::new(None),

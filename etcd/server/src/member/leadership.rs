@@ -17,11 +17,11 @@ pub(crate) async fn led_term(member: &Member) -> Result<u64, Error> {
     Ok(term)
 }
 
-/// Asks a quorum whether this member still leads in `term`. It waits for no entry.
+/// Waits until this member trusts its quorum in `term` again. It waits for no entry.
 pub(crate) async fn ask_quorum(member: &Member, term: u64) -> Result<(), Error> {
     tokio::select! {
         biased;
-        () = member.server.node.next_confirmation(term) => Ok(()),
+        () = member.server.node.until_trusted(term) => Ok(()),
         // The read sends heartbeats at once. It fails when the term ends or when its timeout passes.
         confirmed = confirm_term(member, term) => confirmed,
     }

@@ -1,7 +1,7 @@
 //! The times of leases. Only the leader knows them, so all functions fail on other members.
 
 use super::handle::Member;
-use super::leadership::{ask_quorum, confirm_term, led, led_term};
+use super::leadership::{ask_quorum, led};
 use super::propose::decide;
 use super::unapplied::Fate;
 use crate::error::Error;
@@ -14,7 +14,7 @@ use raftwire_mvcc::Error as StoreError;
 use raftwire_mvcc::messages::ResponseHeader;
 use std::pin::pin;
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 /// Stands for the time to live of a lease that the leader has neither renewed nor revoked.
 pub(crate) const ASK_AGAIN: i64 = -1;
@@ -38,24 +38,20 @@ pub(crate) fn extension(config: &NodeConfig) -> Duration {
 /// An unknown lease gets 0. An expired one gets [`ASK_AGAIN`], because it lives on if another member
 /// leads before it is revoked. So does a lease whose grant is not applied yet.
 ///
-/// A leader that was paused or cut off may have been replaced without knowing it. So it answers at once only if a quorum
-/// has confirmed it within the last election timeout. Otherwise it asks a quorum first.
-/// A new leader [adds](extension) at least that timeout to each lease, so no lease ends earlier than its client was told.
+/// A leader that was paused or cut off may have been replaced without knowing it. So it answers at once only while it
+/// [trusts its quorum](raftwire_consensus::Node::is_trusted), and otherwise waits for one.
+/// The [extension] covers that time, so no lease ends earlier than its client was told.
 pub(crate) async fn renew(member: &Member, ids: &[i64]) -> Result<Vec<i64>, Error> {
     // The leases in a damaged file may be wrong. `NotLeader` makes the caller ask a healthy leader.
     member.check_trusted().map_err(|_| Error::NotLeader)?;
     let node = &member.server.node;
-    let (term, tick) = (node.with_status(led).ok_or(Error::NotLeader)?, node.config().tick);
-    let (mut ttls, has_doubt) = answers(member, term, ids, true)?;
-    if has_doubt || ttls.iter().all(|ttl| *ttl == ASK_AGAIN) {
-        // The missing entry is usually applied within a moment.
-        let _ = timeout(tick, node.read_locally()).await;
-        ttls = renew_in_memory(member, term, ids)?;
+    let term = node.with_status(led).ok_or(Error::NotLeader)?;
+    if ids.iter().any(|id| node.machine().unapplied.fate(term, *id) != Fate::Unchanged) {
+        // A committed entry is usually applied within a moment. A long wait would delay all later leases of the stream.
+        let _ = timeout(node.config().tick, node.read_locally()).await;
     }
-    // The next leader may have granted a lease that this one does not know.
-    let is_strict = member.has_strict_renewals || ttls.contains(&0);
-    let is_fresh = |sent: Instant| sent.elapsed() < node.config().election_timeout();
-    if is_strict || !node.confirmed_at(term).is_some_and(is_fresh) {
+    let mut ttls = renew_in_memory(member, term, ids)?;
+    if !node.is_trusted(term) {
         ttls = renew_during(member, term, ids, ask_quorum(member, term)).await?;
     }
     let is_long = |ttl: &i64| ttl.unsigned_abs() > CHECKPOINT_PERIOD.as_secs();
@@ -89,22 +85,11 @@ async fn renew_during(
     }
 }
 
-/// Resets the time to live of leases. Returns the answers that [`renew`] may send after a quorum has confirmed the leader.
-pub(crate) fn renew_in_memory(member: &Member, term: u64, ids: &[i64]) -> Result<Vec<i64>, Error> {
-    answers(member, term, ids, member.has_strict_renewals).map(|it| it.0)
-}
-
-/// Renews leases. Also returns whether one of them is undecided: the log holds its revocation, but applying that entry may fail.
+/// Resets the time to live of leases. Returns the answers that [`renew`] may send while the leader trusts its quorum.
 ///
-/// If `waits` is true, an undecided lease gets [`ASK_AGAIN`]. Otherwise it is renewed, as in etcd, because a long wait
-/// would delay the answers for all later leases on the same stream.
-fn answers(
-    member: &Member,
-    term: u64,
-    ids: &[i64],
-    waits: bool,
-) -> Result<(Vec<i64>, bool), Error> {
-    let (node, mut has_doubt) = (&member.server.node, false);
+/// A lease whose revocation is in the log but may still fail is renewed, as in etcd.
+pub(crate) fn renew_in_memory(member: &Member, term: u64, ids: &[i64]) -> Result<Vec<i64>, Error> {
+    let node = &member.server.node;
     let is_certain =
         |index| index <= node.with_status(|it| it.commit) && !member.state().may_refuse();
     let renew = |&id: &i64| {
@@ -112,19 +97,13 @@ fn answers(
         match (member.store().renew_lease(term, id, || node.machine().now()), fate) {
             (Err(StoreError::NotPrimary), _) => Err(Error::NotLeader),
             (_, Fate::Revoked(index)) if is_certain(index) => Ok(0),
-            (Ok(ttl), Fate::Revoked(_) | Fate::Open) => {
-                has_doubt = true;
-                Ok(if waits { ASK_AGAIN } else { ttl })
-            }
-            (_, Fate::Revoked(_) | Fate::Open)
-            | (Err(StoreError::LeaseExpired), _)
-            | (Err(StoreError::LeaseNotFound), Fate::Granted) => Ok(ASK_AGAIN),
+            (Ok(ttl), _) => Ok(ttl),
             (Err(StoreError::LeaseNotFound), Fate::Unchanged) => Ok(0),
-            (renewed, _) => Ok(renewed?),
+            (Err(StoreError::LeaseNotFound | StoreError::LeaseExpired), _) => Ok(ASK_AGAIN),
+            (Err(error), _) => Err(error.into()),
         }
     };
-    let ttls = ids.iter().map(renew).collect::<Result<_, _>>()?;
-    Ok((ttls, has_doubt))
+    ids.iter().map(renew).collect()
 }
 
 /// Keeps the next leader from giving renewed leases only the time that they had before.
@@ -175,13 +154,20 @@ pub(crate) fn time(member: &Member, term: u64, id: i64) -> Result<Option<(i64, D
     }
 }
 
-/// Returns the state of a lease, or `None` for an unknown lease.
+/// Returns the state of a lease, or `None` for an unknown lease. It needs a quorum only when [`renew`] does.
 pub(crate) async fn time_to_live(
     member: &Member,
     request: LeaseTimeToLiveRequest,
 ) -> Result<Option<LeaseTimeToLiveResponse>, Error> {
-    let (term, id) = (led_term(member).await?, request.id);
-    confirm_term(member, term).await?;
+    let (node, id) = (&member.server.node, request.id);
+    let term = node.with_status(led).ok_or(Error::NotLeader)?;
+    if !node.is_trusted(term) {
+        ask_quorum(member, term).await?;
+    }
+    // A follower may have answered a write that this member has not applied yet.
+    if request.keys || node.machine().unapplied.fate(term, id) != Fate::Unchanged {
+        node.read_locally().await?;
+    }
     let mut keys = Vec::new();
     if request.keys {
         let lease = member.wait_for_store(move |store| store.lease(id, true, Duration::ZERO));

@@ -1,7 +1,9 @@
 use super::{Member, Server, leases, propose};
 use crate::config::values::upkeep::gates::Gates;
 use crate::config::{Host, ServiceConfig, Values};
-use crate::messages::{LeaseCheckpoint, LeaseCheckpointRequest, LeaseGrantRequest};
+use crate::messages::{
+    LeaseCheckpoint, LeaseCheckpointRequest, LeaseGrantRequest, LeaseTimeToLiveRequest,
+};
 use crate::state::{ClusterVersionSetRequest, Operation};
 use clap::{Args, Command, FromArgMatches};
 use futures_util::FutureExt;
@@ -84,19 +86,17 @@ async fn the_settings_hold_for_the_entries_that_a_restart_applies() {
 }
 
 #[tokio::test]
-async fn only_a_strict_renewal_waits_for_a_new_quorum() {
-    let (_dir, mut member, term) = lead().await;
+async fn a_trusted_leader_answers_about_leases_without_the_thread_of_raft() {
+    let (_dir, member, term) = lead().await;
     let node = member.server.node.clone();
-    node.next_confirmation(term).await;
+    node.until_trusted(term).await;
     let ((stalled, has_stalled), (go_on, may_go_on)) = (mpsc::channel(), mpsc::channel::<()>());
     node.handle().spawn(async move { stalled.send(()).map(|()| may_go_on.recv()) });
     has_stalled.recv().unwrap();
-    assert_eq!(leases::renew(&member, &[7]).now_or_never(), Some(Ok(vec![60])));
-    member.has_strict_renewals = true;
-    let mut renewal = pin!(leases::renew(&member, &[7]));
-    assert_eq!((&mut renewal).now_or_never(), None);
+    assert_eq!(leases::renew(&member, &[7, 8]).now_or_never(), Some(Ok(vec![60, 0])));
+    let time = leases::time_to_live(&member, LeaseTimeToLiveRequest { id: 7, keys: false });
+    assert_eq!(time.now_or_never().unwrap().unwrap().unwrap().granted_ttl, 60);
     drop(go_on);
-    assert_eq!(renewal.await, Ok(vec![60]));
     node.stop().await;
 }
 

@@ -66,10 +66,10 @@ impl HttpHandler for PeerHandler {
         })
     }
 
-    /// Keeps the connections for renewals off raft's thread, so that a renewal does not wait for a sync of the log.
+    /// Keeps the connections for leases off raft's thread, so that their requests do not wait for a sync of the log.
     fn runtime(&self, target: &str) -> Option<Handle> {
         let Attached { thread, .. } = self.0.get()?.as_ref().ok()?;
-        [RENEW_MANY, KEEP_ALIVE].contains(&target).then(|| thread.handle().clone())
+        [RENEW_MANY, KEEP_ALIVE, TIME_TO_LIVE].contains(&target).then(|| thread.handle().clone())
     }
 }
 

@@ -32,6 +32,9 @@ const FORWARDED_MAX: usize = 32;
 pub(crate) struct LeaderClient {
     pub(super) member: Arc<Member>,
     pub(super) client: Arc<PeerClient>,
+    /// The connections that carry only requests about leases. The leader serves them outside its raft thread.
+    /// Any other request would move its connection back to that thread.
+    pub(super) lease_client: PeerClient,
     forwarding: Semaphore,
 }
 
@@ -44,7 +47,8 @@ pub(super) struct Leader {
 
 impl LeaderClient {
     pub(crate) fn new(member: Arc<Member>, client: Arc<PeerClient>) -> Self {
-        Self { member, client, forwarding: Semaphore::new(FORWARDED_MAX) }
+        let lease_client = PeerClient::of(&member);
+        Self { member, client, lease_client, forwarding: Semaphore::new(FORWARDED_MAX) }
     }
 
     /// Returns the state of a lease, or `None` for an unknown lease.
@@ -106,7 +110,9 @@ impl LeaderClient {
         task.spawn(async move {
             let asked = async {
                 let _permit = this.forwarding.acquire().await;
-                this.client.ask_any(&leader.urls, &request).await
+                let is_about_lease = request.uri() == TIME_TO_LIVE;
+                let client = if is_about_lease { &this.lease_client } else { &*this.client };
+                client.ask_any(&leader.urls, &request).await
             };
             this.while_leading(&leader, asked).await?
         });

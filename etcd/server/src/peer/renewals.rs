@@ -4,7 +4,6 @@
 //! each lease, on several connections. They cannot share one, because etcd stalls for up to 5 s if it receives
 //! several requests at once.
 
-use super::client::PeerClient;
 use super::leader::{Leader, LeaderClient};
 use super::protocol::{KEEP_ALIVE, RENEW_MANY, Renewals, post};
 use super::renewal_queue::{Pushed, RenewalQueue};
@@ -30,15 +29,12 @@ const SINGLE_REQUESTS_TIME_MAX: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(crate) struct Renewer {
     leader: Arc<LeaderClient>,
-    /// The connections that carry only renewals. The leader serves them outside its raft thread.
-    /// Any other request would move its connection back to that thread.
-    client: PeerClient,
     queue: RenewalQueue,
 }
 
 impl Renewer {
     pub(crate) fn new(leader: Arc<LeaderClient>) -> Self {
-        Self { client: PeerClient::of(&leader.member), leader, queue: RenewalQueue::default() }
+        Self { leader, queue: RenewalQueue::default() }
     }
 
     /// Renews leases. Returns the times to live of the first ones, and at least one.
@@ -87,7 +83,7 @@ impl Renewer {
         let ids = Renewals { numbers: ids };
         if !queue.needs_single_requests(leader.term) {
             let request = post(RENEW_MANY, ids.encode_to_vec().into())?;
-            let response = self.client.ask_any(&leader.urls, &request).await?;
+            let response = self.leader.lease_client.ask_any(&leader.urls, &request).await?;
             if response.status() == StatusCode::OK {
                 return Some(Renewals::decode(response.into_body()).ok()?.numbers);
             }
@@ -107,7 +103,7 @@ impl Renewer {
     /// Returns `None` if the leader does not answer.
     async fn renew_one_at(&self, leader: &Leader, id: i64) -> Option<i64> {
         let request = post(KEEP_ALIVE, LeaseKeepAliveRequest { id }.encode_to_vec().into())?;
-        let response = self.client.ask_any(&leader.urls, &request).await?;
+        let response = self.leader.lease_client.ask_any(&leader.urls, &request).await?;
         Some(match (response.status(), LeaseKeepAliveResponse::decode(response.into_body())) {
             (StatusCode::OK, Ok(renewed)) if renewed.id == id => renewed.ttl,
             (StatusCode::NOT_FOUND, _) => 0,

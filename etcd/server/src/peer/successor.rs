@@ -2,7 +2,6 @@
 //!
 //! | [`Reason`] | the worst [`Grade`] that may follow | must have all entries |
 //! |---|---|---|
-//! | `SlowLog` | any without a stall that syncs [several times](SPEEDUP_MIN) as fast | yes |
 //! | `Hang` | `Fit` | yes |
 //! | `DeadDisk` | `Weak` | yes |
 //! | `Damage` | `Silent` | no |
@@ -12,7 +11,6 @@ use super::others::Others;
 use super::vitals::Report;
 use crate::member::health::SLOW_SYNC;
 use crate::member::leadership::leads;
-use crate::world::Incident;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use raftwire::MemberId;
@@ -21,13 +19,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How many times as fast a successor must sync as a slow leader.
-const SPEEDUP_MIN: u32 = 4;
-
-/// Why the leader hands over. `SlowLog` has the duration of a sync.
+/// Why the leader hands over.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Reason {
-    SlowLog(Duration),
     Hang,
     DeadDisk,
     Damage,
@@ -64,10 +58,6 @@ fn choose(reason: Reason, voters: impl Iterator<Item = Voter>) -> Option<MemberI
         _ if lag > 0 => false,
         Reason::DeadDisk => grade(report) <= Grade::Weak,
         Reason::Hang => grade(report) == Grade::Fit,
-        Reason::SlowLog(own) => {
-            let sync_us = report.well().filter(|it| !it.has_stalled).and_then(|it| it.sync_us);
-            sync_us.is_some_and(|it| Duration::from_micros(it) <= own / SPEEDUP_MIN)
-        }
     };
     let rank = |it: &Voter| {
         (grade(it.report) == Grade::Sick, it.lag, grade(it.report), Reverse(it.connected_for))
@@ -87,14 +77,14 @@ fn grade(report: Report) -> Grade {
 }
 
 impl Others {
-    /// Lets another member lead, if this one does. Returns whether it has found a successor.
-    pub(crate) async fn hand_over(&self, reason: Reason) -> bool {
+    /// Lets another member lead, if this one does.
+    pub(crate) async fn hand_over(&self, reason: Reason) {
         let (member, node) = (&self.member, &self.member.server.node);
         let status = member.status();
         let connected = |&id| Some((MemberId(id), node.connected_for(MemberId(id))?));
         let voters: BTreeMap<_, _> = status.voters.iter().filter_map(connected).collect();
         if voters.is_empty() || !leads(member) {
-            return false;
+            return;
         }
         let is_urgent = matches!(reason, Reason::Damage | Reason::Stop);
         let reports = self.reports_of(voters.keys().copied().collect(), is_urgent).await;
@@ -109,13 +99,9 @@ impl Others {
         });
         // After this time, raft gives up too.
         let patience = node.config().election_timeout();
-        let Ok(Some(_)) = timeout(patience, chosen).await else { return false };
-        if !is_urgent {
-            member.world.observe(Incident::SteppedAside);
-        }
+        let Ok(Some(_)) = timeout(patience, chosen).await else { return };
         let replaced = node.wait_for(|status| status.leader.is_some_and(|id| id != member.id));
         let _ = timeout(patience, replaced).await;
-        true
     }
 
     /// Asks voters for their health.
@@ -161,14 +147,13 @@ mod tests {
     #[test]
     fn a_graver_reason_accepts_a_worse_voter() {
         use Reason::*;
-        let [a_little_slow, slow] = [79, 80].map(|ms| SlowLog(Duration::from_millis(ms)));
         let accepted = |lag| {
             let count =
                 |reason| reports().iter().filter_map(|it| chosen(reason, &[(*it, lag)])).count();
-            [a_little_slow, slow, Hang, DeadDisk, Damage, Stop].map(count)
+            [Hang, DeadDisk, Damage, Stop].map(count)
         };
-        assert_eq!(accepted(0), [0, 1, 1, 3, 4, 5]);
-        assert_eq!(accepted(1), [0, 0, 0, 0, 4, 5]);
+        assert_eq!(accepted(0), [1, 3, 4, 5]);
+        assert_eq!(accepted(1), [0, 0, 4, 5]);
     }
 
     #[test]

@@ -161,12 +161,8 @@ fn founders() -> Cluster {
 const OURS: [Program; 3] = [Program::Raftwire; 3];
 
 #[test]
-fn a_killed_leader_is_replaced_without_an_election_timeout() {
-    let mut cluster = founders();
-    // The first member must not step down on a busy machine. The others would wait longer than a client does.
-    cluster[1].flags.push("--election-timeout=5000".into());
-    (2..=3).for_each(|number| cluster[number].flags.push("--election-timeout=50000".into()));
-    under_load(cluster, OURS, |scene| scene.restart(1, Signal::KILL));
+fn no_call_fails_if_the_leader_is_killed() {
+    under_load(founders(), OURS, |scene| scene.restart(1, Signal::KILL));
 }
 
 #[test]

@@ -134,8 +134,8 @@ fn a_leader_that_was_replaced_answers_nothing_from_its_memory() {
         wait(async { timeout(Duration::from_secs(1), has_won).await }).is_ok()
     });
     propose(&cluster[2], &Operation::LeaseRevoke(LeaseRevokeRequest { id: 1 }));
-    assert!(renew(&client, &[3]).is_err(), "the next leader may know this lease");
     until_true("the last quorum is too old", || renew(&client, &[1]).is_err());
+    assert!(renew(&client, &[3]).is_err(), "the next leader may know this lease");
     let request = LeaseTimeToLiveRequest { id: 1, keys: false };
     let asked = client.call::<_, LeaseTimeToLiveResponse>("Lease/LeaseTimeToLive", request);
     assert!(wait(asked).is_err());

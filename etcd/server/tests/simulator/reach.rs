@@ -1,7 +1,7 @@
 //! What a search must reach, and which plans are likely to get there.
 
 use crate::machine::counts::{Counted, Hit, counted};
-use crate::plan::{Aim, Fault, Kind, Loss, Plan};
+use crate::plan::{Aim, Kind, Loss, Plan};
 use crate::promise::Promise;
 use raftwire_consensus::EarlyCommit;
 
@@ -38,9 +38,6 @@ counted! {
         /// A leader has vouched for entries, so that a follower can commit them early.
         Vouching,
         Election,
-        SuspectedLeader,
-        /// A leader has handed over because of its disk.
-        StepAside,
         WaitForRoom,
         /// A member has missed changes of roles, has installed a snapshot, and was then checked.
         RightsAfterSnapshot,
@@ -123,14 +120,7 @@ fn seen(seen: Seen, plan: &Plan) -> bool {
             is_early && plan.members > 1 && plan.has_small_values()
         }
         AllowedRequest | RefusedRequest | RefusalAfterRevocation => plan.has_users,
-        StepAside => {
-            let is_long = |it: &Fault| {
-                matches!((it.kind, it.aim), (Kind::SlowDisk, Aim::Leader)) && it.span.as_secs() >= 3
-            };
-            plan.members >= 3 && plan.faults.iter().any(is_long)
-        }
         WaitForRoom => hit(Hit::FullDisk, plan),
-        SuspectedLeader => fault(Kind::Kill, plan),
         RightsAfterSnapshot => fault(Kind::Lag, plan) && plan.has_users,
         LateAnswerToLeader => answers_late(|aim| matches!(aim, Aim::Leader)),
         LateAnswerToFollower => answers_late(|aim| matches!(aim, Aim::Follower)),

@@ -54,16 +54,6 @@ impl SyncTimes {
         self.is_slow
     }
 
-    /// Returns whether further slow syncs would soon make the log slow.
-    pub(crate) const fn is_slowing(&self) -> bool {
-        self.score > 0 && !self.is_slow
-    }
-
-    /// Returns a low estimate of the next sync's duration, or `None` if the estimate is fast.
-    pub(crate) fn slow_estimate(&self) -> Option<Duration> {
-        Some(self.median().min(self.recent[0])).filter(|time| self.is_slow && *time >= SLOW_SYNC)
-    }
-
     /// Returns a high estimate of the next sync.
     pub(crate) fn high_estimate(&self) -> Duration {
         self.median().max(self.recent[0])
@@ -102,7 +92,6 @@ mod tests {
     fn fast_syncs_or_a_long_pause_end_the_slowness() {
         let recovering = |fast| after(&[vec![300; 99], vec![1; fast]].concat(), Duration::ZERO);
         assert!(recovering(7).is_slow() && !recovering(8).is_slow());
-        assert_eq!(recovering(1).slow_estimate(), None);
         assert_eq!(recovering(2).high_estimate(), Duration::from_millis(300));
         assert!(recovering(0).at(Instant::now() + 3 * MEMORY).is_none());
     }

@@ -13,7 +13,7 @@ use raftwire_etcd::messages::{
     LeaseRevokeRequest, LeaseRevokeResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
     StatusResponse,
 };
-use raftwire_mvcc::messages::{PutRequest, Request};
+use raftwire_mvcc::messages::{PutRequest, Request, Response};
 use std::time::Duration;
 use tokio::time::sleep;
 use tonic::{Code, Status};
@@ -21,9 +21,11 @@ use tonic::{Code, Status};
 pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
     let (cluster, (id, ttl)) = (client.cluster, grant(client).await?);
     cluster.common_lease.set(id);
-    for key in [format!("lease/{id}").into(), any_key(cluster)] {
-        client.send(Request::Put(PutRequest { lease: id, ..put(cluster, key) })).await?;
-    }
+    let leased = |key| Request::Put(PutRequest { lease: id, ..put(cluster, key) });
+    let Response::Put(attached) = client.send(leased(format!("lease/{id}").into())).await? else {
+        unreachable!("a put gets the response of a put")
+    };
+    client.send(leased(any_key(cluster))).await?;
     let is_careless = one_in(2);
     while !cluster.is_ending.get() && !one_in(if is_careless { 5 } else { 15 }) {
         let asked = now();
@@ -49,7 +51,9 @@ pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
     let state: LeaseTimeToLiveResponse = client.call("Lease/LeaseTimeToLive", &request).await?;
     let is_same = state.ttl == -1 || state.granted_ttl.unsigned_abs() == ttl.as_secs();
     ensure!(LeaseLives, is_same, "lease {id} was granted for {ttl:?}, but a member says {state:?}");
-    if !state.keys.contains(&format!("lease/{id}").into()) {
+    // As in etcd, a leader that was just replaced does not know what its successor has written.
+    let knows_key = state.header.unwrap().raft_term >= attached.header.unwrap().raft_term;
+    if knows_key && !state.keys.contains(&format!("lease/{id}").into()) {
         cluster.ledger().leases.saw_end(id, now());
     }
     if one_in(2) {
@@ -59,6 +63,8 @@ pub(super) async fn round(client: &mut Client) -> Result<(), Status> {
 }
 
 /// Renews a lease that was granted for `ttl`. Returns the seconds that the answer promises.
+///
+/// It fails if a replaced leader does not know a lease of its successor, because that says nothing about the lease.
 ///
 /// A leader of etcd asks no quorum: it renews its leases for as long as it believes that it leads. So if the member that stands in
 /// for etcd waits for its quorum, this function gives the answer of etcd.
@@ -78,7 +84,11 @@ pub(crate) async fn renew(client: &mut Client, id: i64, ttl: Duration) -> Result
     };
     let answer = tokio::select! {
         biased;
-        renewed = renewed => renewed.map(|it| it.ttl),
+        renewed = renewed => renewed.and_then(|it| {
+            let is_known = cluster.ledger().leases.is_known_in(id, it.header.unwrap().raft_term);
+            let is_stale = it.ttl == 0 && !is_known;
+            if is_stale { Err(Status::unavailable("the lease is from a later term")) } else { Ok(it.ttl) }
+        }),
         Some(ttl) = as_etcd, if cluster.plan.etcd_host == Some(host) => {
             count(Seen::RenewalWithoutQuorum);
             Ok(ttl)

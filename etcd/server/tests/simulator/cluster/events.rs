@@ -53,7 +53,6 @@ pub(super) fn observe_milestone(milestone: Milestone) {
             LEADER.with(|leader| *leader = host);
             ELECTED.notify_waiters();
         }
-        Milestone::SuspectsLeader => count(Seen::SuspectedLeader),
         Milestone::Vouches => count(Seen::Vouching),
         Milestone::SavedSnapshot => drop(PURGED.with(|hosts| hosts.insert(host))),
         Milestone::SendsSnapshot { attempts } => {
@@ -76,7 +75,6 @@ pub(super) fn observe_incident(incident: Incident) {
     match incident {
         Incident::Damaged => ensure!(Healthy, is_harmed(host), "m{host} calls itself damaged"),
         Incident::Mended => ensure!(Healthy, is_harmed(host), "m{host} has replaced its database"),
-        Incident::SteppedAside => count(Seen::StepAside),
         Incident::AwaitsRoom => count(Seen::WaitForRoom),
         Incident::Disputed => {
             let has_reason = HARMED.with(|hosts| !hosts.is_empty());

@@ -8,6 +8,7 @@
 //! recovery   each kind of state survives restarts and snapshots
 //! catching_up   a follower behind a slow link, while clients write
 //! leases     when leases end, and who gets a lock next
+//! renewals   what a renewal promises, and what it waits for
 //! late_writes   withdrawals and alarms that outlive their reason
 //! lost_writes   writes that are lost or given up
 //! users      tokens, and the rights to leases and to maintenance
@@ -34,6 +35,7 @@ mod purging;
 mod quorum;
 mod quota;
 mod recovery;
+mod renewals;
 mod resets;
 mod sickness;
 mod tasks;

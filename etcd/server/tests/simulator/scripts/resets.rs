@@ -1,21 +1,19 @@
-//! Tests that reset connections break no lease, and cause hardly more elections than in etcd.
+//! Tests that reset connections break no lease, and cause no election.
 
 use super::calls::{exists, grant, put, status};
-use super::failover::{SEEDS, under_load};
-use super::{assert_of_runs, roles, run_on_three, run_seeds};
+use super::failover::SEEDS;
+use super::{assert_of_runs, roles, run_seeds};
 use crate::clients::leases::{self, renew};
-use crate::cluster::events::ELECTED;
-use crate::cluster::{Client, Cluster, Host, until, within};
+use crate::cluster::{Client, Cluster, Host, until};
 use crate::machine::counts::Counted;
 use crate::machine::scheduler::now;
 use crate::machine::{ms, one_of, up_to};
 use crate::plan::Plan;
 use crate::reach::Seen;
-use crate::scenario::operator::{await_health, move_leader};
-use crate::scenario::outages::{keep_down, reject, restart_proxies, split};
+use crate::scenario::operator::move_leader;
+use crate::scenario::outages::{reject, restart_proxies, split};
 use crate::scenario::with_cluster;
 use std::time::Duration;
-use tokio::task::spawn_local;
 use tokio::time::sleep;
 
 /// Pairs of a heartbeat interval and an election timeout, in milliseconds.
@@ -146,26 +144,6 @@ fn proxies_that_restart_cause_no_election() {
 
 #[test]
 #[ignore = "it is slow without optimisation"]
-fn the_wait_for_a_leader_that_seems_gone_grows_with_the_heartbeat_interval() {
-    run_seeds(SEEDS, |case| {
-        let heartbeat = [500, 1000, 3000][usize::try_from(case.seed % 3).unwrap()];
-        with_cluster(Plan::quiet(3).with_timeouts((heartbeat, 5 * heartbeat)), async |cluster| {
-            let ((leader, followers), before) = (roles(cluster), term(cluster).await);
-            for _ in 0..3 {
-                sleep(ms(2 * heartbeat) + up_to(ms(heartbeat))).await;
-                reject(leader.number, &numbers(&followers), sleep(ms(heartbeat))).await;
-            }
-            sleep(ms(2 * heartbeat)).await;
-            assert_eq!(term(cluster).await, before);
-            let _held = leader.take_down();
-            sleep(ms(heartbeat * 5 / 2)).await;
-            assert_eq!(status(cluster, followers[0]).await.raft_term, before + 1);
-        });
-    });
-}
-
-#[test]
-#[ignore = "it is slow without optimisation"]
 fn a_lease_ends_while_connections_are_reset_again_and_again() {
     run_seeds(3 * SEEDS, |case| {
         let timeouts = timeouts(case.seed % 2);
@@ -183,74 +161,7 @@ fn a_lease_ends_while_connections_are_reset_again_and_again() {
                 sleep(ms(2500)).await;
                 assert!(round < 3 || !exists(client, "leased").await, "the lease does not end");
             }
-            // The first time, a leader behind a firewall looks just like a dead one.
-            assert!(term(cluster).await <= before + 1);
+            assert_eq!(term(cluster).await, before);
         });
-    });
-}
-
-#[test]
-#[ignore = "it is slow without optimisation"]
-fn leaders_that_crash_and_return_at_once_are_no_false_alarm() {
-    run_seeds(SEEDS, |_| {
-        with_cluster(Plan::quiet(one_of(&[3, 3, 5])), async |cluster| {
-            for _ in 0..4 {
-                let (leader, followers) = roles(cluster);
-                let crash = keep_down(leader, Host::kill, up_to(ms(300)));
-                let effect = under_load(cluster, &followers, crash).await;
-                assert!(effect.new_terms == 1 && effect.slowest_request < ms(250), "{effect:?}");
-                await_health(cluster).await;
-            }
-        });
-    });
-}
-
-#[test]
-#[ignore = "it is slow without optimisation"]
-fn a_crash_is_noticed_in_a_new_term_after_a_bad_link_and_while_a_proxy_is_down() {
-    run_on_three(2 * SEEDS, "", async |cluster, seed| {
-        let crash = async || {
-            let _held = roles(cluster).0.take_down();
-            within(ms(250), "to elect", ELECTED.notified()).await;
-        };
-        let (leader, followers) = roles(cluster);
-        sleep(ms(500)).await;
-        match seed % 3 {
-            0 => {
-                spawn_local(move_leader(cluster, followers[0].number));
-                ELECTED.notified().await;
-                // Wait until the new leader has sent its first messages.
-                sleep(ms(4)).await;
-                crash().await;
-            }
-            1 => {
-                reject(leader.number, &[followers[0].number], sleep(ms(400))).await;
-                sleep(ms(1000)).await;
-                crash().await;
-            }
-            _ => {
-                let later = async {
-                    sleep(ms(500)).await;
-                    crash().await;
-                };
-                restart_proxies(&[leader.number], later).await;
-            }
-        }
-    });
-}
-
-#[test]
-#[ignore = "it is slow without optimisation"]
-fn a_dead_leader_is_still_replaced_after_a_false_alarm() {
-    run_on_three(2, "", async |cluster, _| {
-        let ((leader, followers), before) = (roles(cluster), term(cluster).await);
-        let is_replaced = async || status(cluster, followers[0]).await.raft_term > before;
-        reject(leader.number, &numbers(&followers), until(ms(700), "to elect", is_replaced)).await;
-        sleep(ms(2000)).await;
-        // Only the two others have seen the false alarm.
-        move_leader(cluster, leader.number).await.unwrap();
-        let (leader, followers) = roles(cluster);
-        let effect = under_load(cluster, &followers, keep_down(leader, Host::kill, ms(3000))).await;
-        assert!((ms(1000)..ms(1700)).contains(&effect.slowest_request), "{effect:?}");
     });
 }

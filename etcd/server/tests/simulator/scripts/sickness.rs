@@ -1,4 +1,4 @@
-//! A member with a slow, hung or full disk steps aside and comes back. Nobody steps aside without a healthier member.
+//! A member with a slow, hung or full disk reports that and comes back. A leader steps aside only if it cannot go on.
 
 use super::calls::{assert_refused, exists, grant, lease, must_succeed, put, renew, status, write};
 use super::damage::{self, flip};
@@ -67,26 +67,21 @@ async fn has_cause(host: &Host, cause: &str) -> bool {
 
 #[test]
 #[ignore = "it is slow without optimisation"]
-fn a_slow_leader_hands_over_to_a_fast_member_and_no_call_fails() {
+fn a_slow_leader_reports_its_disk_and_no_call_fails() {
     run_seeds(SEEDS, |case| {
         let plan =
             Plan { sync_time: ms(1) / 10, ..Plan::quiet(if case.seed % 3 == 1 { 5 } else { 3 }) };
-        with_judges(plan, async |cluster| {
-            let (leader, mut fast) = roles(cluster);
-            let slow = [&[leader], &fast.split_off(fast.len().min(3))[..]].concat();
-            let all = cluster.hosts();
+        with_judges(Plan { segment_bytes: 4 << 20, ..plan }, async |cluster| {
+            let (all, (leader, _)) = (cluster.hosts(), roles(cluster));
             let effect = under_load(cluster, &all, async {
-                delay_syncs(&slow, ms(one_of(&[80, 300, 300])));
-                sleep(GOAL - ms(200)).await;
-                let after = under_load(cluster, &fast, sleep(ms(1000))).await;
-                assert!(after.slowest_request < ms(20), "{after:?}");
-                assert!(has_cause(leader, "slow_log").await);
+                delay_syncs(&[leader], ms(one_of(&[80, 300, 300])));
+                until(GOAL, "to be slow", async || has_cause(leader, "slow_log").await).await;
                 // The probe's read waits for one sync before it leaves, and for up to two until its entries are stored.
                 assert!(passes_within(leader, "/readyz", ms(1000)).await);
-                delay_syncs(&slow, Duration::ZERO);
+                delay_syncs(&[leader], Duration::ZERO);
                 until(GOAL, "to be well", async || has_cause(leader, "none").await).await;
             });
-            assert_eq!(Box::pin(effect).await.new_terms, 1);
+            assert_eq!(Box::pin(effect).await.new_terms, 0);
         });
     });
 }
@@ -130,7 +125,7 @@ fn a_leader_hears_its_followers_between_two_slow_syncs() {
         with_cluster(Plan::quiet(3), async |cluster| {
             let (leader, _) = roles(cluster);
             delay_syncs(&[leader], ms(300));
-            // A new write arrives during each sync, so raft's thread is never idle. The writes end before the leader hands over.
+            // A new write arrives during each sync, so raft's thread is never idle.
             let timed_write = async |number: u64| {
                 sleep(ms(100 * number)).await;
                 let begin = now();
@@ -139,39 +134,6 @@ fn a_leader_hears_its_followers_between_two_slow_syncs() {
             };
             let waits = join_all((0..12).map(timed_write)).await;
             assert!(waits[0] < ms(750), "{waits:?}");
-        });
-    });
-}
-
-#[test]
-#[ignore = "it is slow without optimisation"]
-fn nobody_steps_aside_while_all_disks_are_sick_or_after_a_few_slow_syncs() {
-    run_seeds(2, |_| {
-        with_cluster(Plan::quiet(3).with_flags(OFTEN), async |cluster| {
-            let (all, (leader, _)) = (cluster.hosts(), roles(cluster));
-            let effect = under_load(cluster, &all, async {
-                for _ in 0..3 {
-                    delay_syncs(&[leader], ms(300));
-                    sleep(ms(900)).await;
-                    delay_syncs(&[leader], Duration::ZERO);
-                    sleep(ms(600)).await;
-                }
-                // The other disks are faster, but not fast enough for a leadership transfer.
-                delay_syncs(&all, ms(100));
-                delay_syncs(&[leader], ms(300));
-                sleep(ms(15_000)).await;
-                assert!(has_cause(leader, "slow_log").await);
-                delay_syncs(&all, Duration::ZERO);
-                sleep(ms(1000)).await;
-                all.iter().for_each(|host| hang(host, Area::State, ms(4000)));
-                sleep(ms(3500)).await;
-                assert!(has_cause(leader, "hung_database").await);
-                sleep(ms(1500)).await;
-                // Now the others look well, but their disks have just stalled too.
-                hang(leader, Area::State, ms(3000));
-                sleep(ms(3500)).await;
-            });
-            assert_eq!(Box::pin(effect).await.new_terms, 0);
         });
     });
 }
@@ -196,7 +158,7 @@ fn a_read_ends_although_each_confirmation_is_late() {
 
 #[test]
 #[ignore = "it is slow without optimisation"]
-fn a_leader_whose_database_hangs_hands_over_and_loses_no_lease() {
+fn a_leader_whose_database_hangs_loses_no_lease() {
     run_seeds(SEEDS, |_| {
         with_cluster(Plan::quiet(3), async |cluster| {
             let (leader, followers) = roles(cluster);
@@ -211,9 +173,8 @@ fn a_leader_whose_database_hangs_hands_over_and_loses_no_lease() {
             let fault = async {
                 hang(leader, Area::State, ms(10_000));
                 put(old, "leased", 1).await.unwrap();
-                within(GOAL, "for another leader", ELECTED.notified()).await;
                 // The member still applies entries, so its clients stay.
-                sleep(ms(6000)).await;
+                sleep(ms(9000)).await;
                 write(old).await.unwrap();
                 assert!(!passes(leader, "/readyz").await && !passes(leader, "/livez").await);
             };
@@ -255,48 +216,20 @@ fn a_leader_that_cannot_apply_entries_hands_over_and_lets_its_writes_wait() {
 
 #[test]
 #[ignore = "it is slow without optimisation"]
-fn a_stuck_leader_does_not_hand_over_to_stalled_members_again_and_again() {
-    let runs = run_seeds(1, |_| {
+fn a_stuck_leader_accepts_a_stalled_successor_only_after_30_s() {
+    run_seeds(1, |_| {
         with_cluster(plan_for_floods(), async |cluster| {
             let (leader, followers) = roles(cluster);
-            // Cause one leadership transfer. The member must then wait 10 s before its next transfer.
-            hang(leader, Area::State, GOAL);
-            write(&mut Client::at(cluster, leader.number)).await.unwrap();
-            sleep(GOAL + ms(500)).await;
-            move_leader(cluster, leader.number).await.unwrap();
-
-            followers.iter().for_each(|host| hang(host, Area::State, ms(1500)));
-            hang(leader, Area::State, ms(6000));
-            tokio::join!(flood(cluster, followers[0], 9, 8, true), sleep(ms(4500)));
-            assert!(!passes(leader, "/readyz").await && roles(cluster).0.number == leader.number);
-        });
-    });
-    assert_of_runs(runs[0].get(Seen::StepAside.name()) == Some(&1), "none or too many handovers");
-}
-
-#[test]
-#[ignore = "it is slow without optimisation"]
-fn a_leader_whose_database_stays_hung_ends_its_pause_and_accepts_a_stalled_member() {
-    run_seeds(1, |_| {
-        with_cluster(Plan::quiet(3).with_flags(OFTEN), async |cluster| {
-            let (leader, followers) = roles(cluster);
-            let client = &mut Client::at(cluster, leader.number);
-            // Cause four leadership transfers. The member must then wait 80 s before its next transfer.
-            for pause in [0, 10_000, 20_000, 40_000] {
-                sleep(ms(pause)).await;
-                hang(leader, Area::State, GOAL);
-                write(client).await.unwrap();
-                within(GOAL, "for another leader", ELECTED.notified()).await;
-                sleep(ms(1500)).await;
-                move_leader(cluster, leader.number).await.unwrap();
-            }
-            hang(leader, Area::State, ms(35_000));
-            for _ in 0..4 {
-                assert_eq!(roles(cluster).0.number, leader.number);
-                followers.iter().for_each(|host| hang(host, Area::State, ms(1500)));
-                write(client).await.unwrap();
-                sleep(ms(8000)).await;
-            }
+            hang(leader, Area::State, ms(40_000));
+            let stall_followers = async {
+                for _ in 0..4 {
+                    assert_eq!(roles(cluster).0.number, leader.number);
+                    followers.iter().for_each(|host| hang(host, Area::State, ms(2500)));
+                    write(&mut Client::at(cluster, followers[0].number)).await.unwrap();
+                    sleep(ms(8500)).await;
+                }
+            };
+            tokio::join!(flood(cluster, followers[0], 9, 8, true), stall_followers);
             assert_ne!(roles(cluster).0.number, leader.number);
         });
     });
@@ -617,7 +550,7 @@ fn without_a_port_for_metrics_a_member_exits_if_its_disk_stays_full() {
 /// `RAFTWIRE_MINUTES` is the simulated time. A run takes an hour at most.
 #[test]
 #[ignore = "it is slow without optimisation"]
-fn jitter_and_slow_disks_cause_no_election_except_for_a_few_handovers() {
+fn jitter_and_slow_disks_cause_no_election() {
     let minutes = || variable("RAFTWIRE_MINUTES").unwrap_or(6);
     let runs = run_seeds(minutes().div_ceil(60), move |_| {
         // A new segment takes several syncs in a row. On these disks that alone can outlast the election timeout.
@@ -645,12 +578,8 @@ fn jitter_and_slow_disks_cause_no_election_except_for_a_few_handovers() {
             }
         });
     });
-    let sum = |seen: Seen| runs.iter().filter_map(|it| it.get(seen.name())).sum::<u64>();
-    let (elections, handovers) = (sum(Seen::Election) - runs.len() as u64, sum(Seen::StepAside));
-    println!("{elections} elections, {handovers} handovers of sick leaders");
-    assert_of_runs(elections <= handovers, "there were other elections");
-    // The pause of each member doubles, so it hands over at most nine times in its first hour.
-    assert_of_runs((1..=27 * runs.len() as u64).contains(&handovers), "none or too many handovers");
+    let has_one_leader = runs.iter().all(|it| it[Seen::Election.name()] == 1);
+    assert_of_runs(has_one_leader, "there were further elections");
 }
 
 #[test]
