@@ -24,7 +24,7 @@ const COMPRESSION: &str = "RAFTWIRE_PEER_COMPRESSION";
 
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub(crate) struct UpkeepConfig {
-    /// How long steady writes may defer a commit of the database. The log has each write before that. 0 is 5s, or 10s for a trickle of small writes
+    /// How long steady writes may defer a commit of the database. The log has each write before that. 0 is 700ms
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = batch_interval)]
     pub(crate) backend_batch_interval: Duration,
     /// After how many changes the database is committed earlier. 0 is 10000
