@@ -10,7 +10,7 @@
 //! | heartbeat to a follower that takes receipts | `reject_hint` | the leader's time. The answer repeats it |
 //! | the same | `reject` | the follower is far |
 //!
-//! So etcd gets none of these fields.
+//! So etcd gets none of these fields. An answer also has [the follower's election timeout](super::trust).
 
 use super::detector::is_from_raftwire;
 use super::job::committed;

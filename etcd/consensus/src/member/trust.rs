@@ -69,6 +69,9 @@ impl<S: StateMachine> Member<S> {
         timeouts.retain(|(id, _)| *id != answer.from && members.iter().any(|it| it.id == *id));
         if answer.commit > 0 {
             timeouts.push((answer.from, Duration::from_millis(answer.commit)));
+        } else if answer.log_term > 0 || answer.reject {
+            // Up to 0.1.6, a follower of raftwire does not wait after a reset. Only the time that it adds covers two windows.
+            timeouts.push((answer.from, self.config.election_timeout() / 2));
         }
     }
 

@@ -8,7 +8,7 @@ use raftwire_consensus::{Role, Status};
 /// [`confirm_term`].
 ///
 /// The role alone is not enough. A member whose disk hangs does not notice that it was replaced.
-/// So a member that has missed three ticks asks a quorum, which may take a whole request timeout.
+/// So a member that has missed three ticks waits until it trusts its quorum, which may take a whole request timeout.
 pub(crate) async fn led_term(member: &Member) -> Result<u64, Error> {
     let term = member.server.node.with_status(led).ok_or(Error::NotLeader)?;
     if member.misses_ticks() {

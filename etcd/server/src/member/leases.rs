@@ -171,10 +171,9 @@ pub(crate) async fn time_to_live(
     let mut keys = Vec::new();
     if request.keys {
         let lease = member.wait_for_store(move |store| store.lease(id, true, Duration::ZERO));
-        let Some(lease) = lease.await? else { return Ok(None) };
-        keys = lease.keys;
+        keys = lease.await?.map(|it| it.keys).unwrap_or_default();
     }
-    // This comes last, because the keys may take a while.
+    // This comes last, because the keys may take a while. It also fails if a new leader may still lack the lease.
     let Some((granted_ttl, remaining)) = time(member, term, id)? else { return Ok(None) };
     let ttl = remaining.as_secs().try_into().unwrap_or(i64::MAX);
     // A follower of etcd fills in the header, and panics if there is none.

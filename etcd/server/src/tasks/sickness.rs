@@ -33,7 +33,9 @@ pub(super) async fn run(member: &Member, others: &Others) {
         }
         let (applied, commit) = node.with_status(|it| (it.applied, it.commit));
         let is_stuck = applied < std::mem::replace(&mut commit_before, commit);
-        if is_stuck && condition.sickness == Some(Sickness::HungDatabase) {
+        // A shorter hang may only be a slow commit. After the request timeout, calls fail.
+        if is_stuck && condition.needs_restart && condition.sickness == Some(Sickness::HungDatabase)
+        {
             let is_dead = waits.database >= DEAD_TIME;
             others.hand_over(if is_dead { Reason::DeadDisk } else { Reason::Hang }).await;
         }

@@ -16,7 +16,7 @@
 //! memory     queues stay within their limits when a client, a follower or a disk stands still
 //! damage     a member with damaged files stops serving
 //! mending    a member replaces its damaged database
-//! sickness   a member with a slow, hung or full disk steps aside
+//! sickness   a member with a slow, hung or full disk
 //! tasks      automatic compaction, progress of watches, and downgrades
 //! upkeep     commits, a forced start, compactions and defragmentation, at short and long heartbeats
 //! ```

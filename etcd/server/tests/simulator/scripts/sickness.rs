@@ -203,8 +203,10 @@ fn a_leader_that_cannot_apply_entries_hands_over_and_lets_its_writes_wait() {
     run_seeds(1, |_| {
         with_cluster(plan_for_floods(), async |cluster| {
             let (leader, followers) = roles(cluster);
-            hang(leader, Area::State, ms(6000));
-            tokio::join!(flood(cluster, followers[0], 9, 8, true), sleep(GOAL));
+            hang(leader, Area::State, ms(12_000));
+            tokio::join!(flood(cluster, followers[0], 9, 8, true), sleep(ms(6000)));
+            assert_eq!(roles(cluster).0.number, leader.number, "a handover prolongs all leases");
+            sleep(GOAL).await;
             assert!(!passes(leader, "/readyz").await && roles(cluster).0.number != leader.number);
             let client = &mut patient_client(cluster, leader).await;
             call_without_disk(client).await;
