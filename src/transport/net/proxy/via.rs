@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 /// What a connection will carry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Purpose {
     /// Only HTTP.
     Requests,
