@@ -35,7 +35,7 @@ const THRESHOLDS: &[(Quantity, u64)] = &[
     (Outage, 4000),       // a forwarded request ends; a pipeline's connection is too old
     (Outage, 5000),       // a stream times out; the mark of a stop is too old
     (Outage, 7000),       // a request times out
-    (Outage, 10_000),     // the pause between handovers and between snapshots; a lazy commit
+    (Outage, 10_000),     // the pause between snapshots; a lazy commit
     (Outage, 16_000),     // the longest pause after a full disk
     (Outage, 30_000),     // a stall is forgotten; entries are kept after a snapshot
     (SyncTime, 50),       // a sync is slow
