@@ -42,6 +42,7 @@ use raftwire_storage::wal::{self, Wal};
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
+use tracing::info;
 
 /// The maximum size of a message with entries, as in etcd. A single entry may be larger.
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
@@ -117,6 +118,11 @@ impl<S: StateMachine> Member<S> {
         let referee = Referee { machine: &machine, learners_max, durable_index };
         review(&referee, &initial, unconfirmed_term);
         let InitialState { mut wal, mut stored, members, .. } = initial;
+        if has_log {
+            // Operators choose the survivor for a forced start by this line.
+            let end = stored.entries.last().map_or(stored.compacted, Position::from);
+            info!("the log ends at term {} index {}", end.term, end.index);
+        }
         if has_log && options.force_new_cluster {
             force_new_cluster(&config, &mut wal, &mut stored, &members, &referee)?;
         }

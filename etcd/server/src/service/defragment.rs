@@ -45,8 +45,13 @@ async fn defragment(member: &Member) -> Result<(), Error> {
     // A follower may not have applied a compaction that another member has just answered.
     // A defragmentation must also work without a quorum, so a failed read is no error.
     let node = &member.server.node;
-    if node.with_status(|status| status.leader.is_some()) {
-        let _ = timeout(node.config().election_timeout(), node.read()).await;
+    let is_current = node.with_status(|status| status.leader.is_some())
+        && matches!(timeout(node.config().election_timeout(), node.read()).await, Ok(Ok(_)));
+    if !is_current {
+        warn!(
+            "this member may lack the last compaction, and then keeps the old values; \
+            to erase them, defragment again when the member has caught up"
+        );
     }
     wait_for_compaction(member).await?;
     let (store, begin) = (member.store(), Instant::now());

@@ -1,7 +1,7 @@
 //! What operators do to files, and the member's own upkeep. Each script runs with short and long heartbeats.
 
 use super::calls::{alarms, delete, must_succeed, put, status};
-use super::{clients, roles, run_on_three, run_seeds};
+use super::{await_words, clients, roles, run_on_three, run_seeds};
 use crate::clients::keys::{plain_put, txn_of};
 use crate::clients::maintenance::{compact_at, disarm};
 use crate::cluster::events::await_incident;
@@ -121,6 +121,7 @@ fn a_copy_of_a_database_lacks_at_most_a_second_of_answered_writes() {
 fn a_forced_start_has_each_answered_write_of_its_log() {
     run(30, 3, "", async |cluster, choice| {
         let count = write_in_rhythm(cluster, choice).await;
+        let end = status(cluster, roles(cluster).0).await;
         // The quorum of the last write need not include the survivor.
         // This is enough time to store the write, but not its commit index.
         sleep(ms(20)).await;
@@ -134,6 +135,8 @@ fn a_forced_start_has_each_answered_write_of_its_log() {
         drop(held.remove(usize::from(survivor.number) - 1));
         let count_alone = async || count_keys(&mut Client::at(cluster, survivor.number)).await;
         assert_eq!(retry_within(ms(60_000), "to start alone", count_alone).await, count);
+        let words = format!("the log ends at term {} index {}", end.raft_term, end.raft_index);
+        await_words(survivor.number, &words).await;
     });
 }
 
