@@ -1,15 +1,18 @@
 //! Tests that a write which is lost or given up neither returns later nor delays other writes.
 
-use super::calls::{assert_refused, exists, grant, must_fail, must_succeed, put, revoke};
-use super::{roles, run_on_three, run_seeds};
+use super::calls::{assert_refused, exists, grant, must_fail, must_succeed, put, renew, revoke};
+use super::{assert_of_runs, roles, run_on_three, run_seeds};
 use crate::clients::keys::plain_put;
 use crate::cluster::{Client, Cluster, Host, peer_url, within};
+use crate::machine::counts::Counted;
 use crate::machine::drive::Area;
 use crate::machine::{ms, network};
 use crate::plan::Plan;
+use crate::reach::Seen;
 use crate::scenario::operator::{await_health, move_leader};
 use crate::scenario::outages::{hang, reject, split};
 use crate::scenario::with_cluster;
+use crate::timeline::Counts;
 use futures_util::future::join_all;
 use raftwire_etcd::messages::*;
 use raftwire_mvcc::messages::DeleteRangeRequest;
@@ -27,7 +30,7 @@ fn patient(cluster: &'static Cluster, host: &Host) -> Client {
 fn run_with_large_values(
     count: u64,
     script: impl AsyncFnOnce(&'static Cluster, u64) + Send + 'static,
-) {
+) -> Vec<Counts> {
     run_seeds(count, move |case| {
         let plan = Plan {
             memory_mib_max: 256,
@@ -37,7 +40,7 @@ fn run_with_large_values(
             ..Plan::quiet(3)
         };
         with_cluster(plan, async |cluster| script(cluster, case.seed).await);
-    });
+    })
 }
 
 /// Sends `count` puts at once, on one connection. The task returns how many have succeeded.
@@ -104,6 +107,28 @@ fn a_write_that_is_given_up_during_a_slow_sync_never_leaves_its_member() {
         let list: MembersResponse = client.call("Cluster/MemberList", &()).await.unwrap();
         assert_eq!(list.members.len(), 3);
     });
+}
+
+/// The burst delays the answers to heartbeats, so the first leader steps down. The second one must stay.
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn large_writes_on_a_slow_link_cost_at_most_one_leader_and_no_lease() {
+    let runs = run_with_large_values(4, async |cluster, seed| {
+        let (leader, followers) = roles(cluster);
+        let mut session = patient(cluster, if seed % 2 == 0 { leader } else { followers[0] });
+        grant(&mut session, 1, 5).await;
+        network::with(|it| it.byte_time = SLOW_BYTE);
+        for follower in followers {
+            burst(&mut patient(cluster, follower), 3, 1_400_000).await;
+        }
+        for _ in 0..10 {
+            sleep(ms(1667)).await;
+            assert_ne!(renew(&mut session, 1).await.ok(), Some(0), "the lease has ended");
+        }
+        assert_eq!(renew(&mut session, 1).await.unwrap(), 5);
+    });
+    let leaders = Vec::from_iter(runs.iter().map(|it| it[Seen::Election.name()]));
+    assert_of_runs(leaders.iter().all(|count| *count <= 2), &format!("leaders: {leaders:?}"));
 }
 
 /// The burst has a few large writes with even seeds, and otherwise many small ones.
