@@ -42,6 +42,7 @@ impl HttpProxy {
         self.state.lock().unwrap()
     }
 
+    #[allow(dead_code, reason = "the tests of the member keep one mode")]
     pub(crate) fn set(&self, mode: Mode) {
         self.state().0 = mode;
     }
