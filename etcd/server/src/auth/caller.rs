@@ -212,10 +212,17 @@ impl Caller {
         if member.state().auth_revision().is_none() || self.has(member, needed).is_ok() {
             return Ok(());
         }
-        // Without a leader, the refusal must not wait for the timeout of a request.
-        let patience = member.server.node.config().election_timeout();
-        let _ = Box::pin(timeout(patience, member.read())).await;
+        catch_up(member).await;
         if needed == Permission::Anyone { Ok(()) } else { self.has(member, needed) }
+    }
+
+    /// Catches up if the caller has a token, although the authentication is off at this member.
+    ///
+    /// The cluster may have enabled it already. A watch would then begin without a user, and end at once.
+    pub(crate) async fn await_login(&self, member: &Member) {
+        if self.token.is_some() && member.state().auth_revision().is_none() {
+            catch_up(member).await;
+        }
     }
 
     /// An invalid token fails for any permission.
@@ -238,6 +245,13 @@ impl Allowed {
             Err(Error::OldAuthRevision)
         }
     }
+}
+
+/// Waits until the member has applied what the cluster has answered.
+async fn catch_up(member: &Member) {
+    // Without a leader, the caller must not wait for the timeout of a request.
+    let patience = member.server.node.config().election_timeout();
+    let _ = Box::pin(timeout(patience, member.read())).await;
 }
 
 /// Returns the revision at which the user was recognised.

@@ -94,6 +94,9 @@ macro_rules! methods {
                     }
                     services.member.await_unlocked().await;
                 }
+                if const { matches!($service.as_bytes(), b"etcdserverpb.Watch") } {
+                    caller.await_login(&services.member).await;
+                }
                 caller.admit(&services.member, Permission::$permission).await?;
                 let function = |request| services.$field.$function(&caller, request);
                 methods!(@$kind function, input, $request, $response)

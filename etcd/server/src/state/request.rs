@@ -201,6 +201,13 @@ pub(super) fn is_slow_with(
             .is_ok_and(|size| size.has_range || size.parts > FAST_PARTS_MAX || checks_many()),
         tags::LEASE_REVOKE => revokes_many(),
         tags::ADD_USER | tags::CHANGE_PASSWORD => has_bytes(operation, PLAIN_PASSWORD),
+        // These check the rights of all watches.
+        tags::ENABLE
+        | tags::DELETE_USER
+        | tags::REVOKE_ROLE
+        | tags::DELETE_ROLE
+        | tags::GRANT_PERMISSION
+        | tags::REVOKE_PERMISSION => true,
         _ => false,
     }
 }

@@ -32,12 +32,14 @@ pub(super) fn read(data: &Bytes) -> Option<Request> {
     request.ok().filter(|request| is_word(&request.word))
 }
 
-/// Returns whether an entry in the old format may remove many keys.
+/// Returns whether an entry in the old format may remove many keys, or check the rights of all watchers.
 pub(super) fn is_slow(data: &[u8]) -> bool {
     // The method follows the id.
     let word = fields(data).flatten().nth(1).and_then(|field| field.bytes);
     let is = |method: Method| word == Some(method.word().as_bytes());
-    is(Method::Sync) || (is(Method::Delete) && last_number(data, 12) != Ok(0))
+    let path = fields(data).flatten().nth(2).and_then(|field| field.bytes);
+    let is_about_users = path.is_some_and(|path| path.starts_with(raftwire_v2::AUTH.as_bytes()));
+    is(Method::Sync) || is_about_users || (is(Method::Delete) && last_number(data, 12) != Ok(0))
 }
 
 /// Returns whether etcd takes a request for the attributes of a member.

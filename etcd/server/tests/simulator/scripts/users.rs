@@ -4,12 +4,12 @@ use super::calls::*;
 use super::{roles, run_seeds};
 use crate::clients::keys::plain_put;
 use crate::clients::users::{add_user, grant_permission};
-use crate::cluster::Client;
 use crate::cluster::events::installed_snapshots;
 use crate::cluster::grpc::Responses;
+use crate::cluster::{Client, ROOT};
 use crate::machine::ms;
 use crate::plan::Plan;
-use crate::scenario::outages::reject;
+use crate::scenario::outages::{reject, split};
 use crate::scenario::with_cluster;
 use raftwire_etcd::messages::*;
 use raftwire_mvcc::messages::WatchResponse;
@@ -182,5 +182,34 @@ fn a_snapshot_ends_the_watches_whose_users_have_lost_their_rights() {
         for watch in &mut watches[1..] {
             assert_refused(next_revision(watch).await, DENIED);
         }
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_watch_with_a_token_goes_on_at_a_member_that_learns_late_of_the_authentication() {
+    run_seeds(2, |_| {
+        with_cluster(Plan::quiet(3), async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let ([late, others], root) = (
+                [vec![followers[0].number], vec![leader.number, followers[1].number]],
+                &mut Client::at(cluster, leader.number),
+            );
+            add_user(root, ROOT).await.unwrap();
+            let mut connection = Client::at(cluster, late[0]).connect().await.unwrap();
+            let watching = async {
+                sleep(ms(100)).await;
+                let mut root = Client::at(cluster, leader.number);
+                must_succeed(&mut root, "Auth/AuthEnable", ()).await;
+                cluster.needs_login.set(true);
+                root.connection = None;
+                connection.token = root.connect().await.unwrap().token;
+                connection.watch_key("own").await
+            };
+            let ((), mut watch) = tokio::join!(split(&late, &others, sleep(ms(400))), watching);
+            root.connection = None;
+            put(root, "own", 0).await.unwrap();
+            next_revision(&mut watch).await.unwrap();
+        });
     });
 }
