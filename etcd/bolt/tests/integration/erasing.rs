@@ -29,7 +29,7 @@ fn copy(snapshot: &Snapshot) -> Vec<u8> {
 fn with_removed_values(seed: u64) -> (FaultDisk, Database, Model) {
     let (disk, mut model) = (FaultDisk::new(seed), Model::new(seed));
     let mut options = options(seed);
-    options.keeps_room = seed % 5 > 0;
+    options.keeps_room = !seed.is_multiple_of(5);
     let (database, mut removal) = (open(&disk, &options).unwrap(), Batch::new());
     let (rounds, has_others) = (model.random.usize(1..5), seed % 7 > 1);
     for round in 0..rounds {
