@@ -59,10 +59,12 @@ fn measures_and_plots_the_failure_of_a_leader() {
     assert_eq!(rows.iter().map(|row| text(row, "input")).collect::<Vec<_>>(), faults);
     for row in rows {
         assert!(expect(row, "gap") > 0.0 && metric(row, "slowest").is_some(), "{row}");
-        assert_eq!(expect(row, "failed"), 0.0, "{row}");
+        // Only a leader that fails loses puts.
+        assert!(expect(row, "failed") == 0.0 || text(row, "input") != "slow disk", "{row}");
     }
     let plot = std::fs::read_to_string(plot).unwrap();
-    assert_eq!(plot.matches(" s, 0 failed").count(), faults.len());
+    let total = |row| format!(" s, {} failed", expect(row, "failed"));
+    assert!(rows.iter().all(|row| plot.contains(&total(row))), "{plot}");
 }
 
 #[test]

@@ -133,11 +133,9 @@ pub enum ProposeError {
 /// How a request was lost with its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
-    /// This member was the leader, and the others have replaced it.
-    Replaced,
     /// Another member was the leader, and has handed over.
     Handover,
-    /// Another member was the leader, and has failed.
+    /// The leader has failed, or was this member.
     Failure,
 }
 

@@ -67,11 +67,8 @@ impl ClosedTerms {
     pub(crate) fn verdict(&self, ticket: Ticket) -> Option<ProposeError> {
         let may_be_in_snapshot =
             self.installed.index != ticket.installed_index && self.installed.term >= ticket.term;
-        let loss = match ticket {
-            Ticket { is_leader: true, .. } => Loss::Replaced,
-            Ticket { term, .. } if term == self.handed_over => Loss::Handover,
-            _ => Loss::Failure,
-        };
+        let is_handover = !ticket.is_leader && ticket.term == self.handed_over;
+        let loss = if is_handover { Loss::Handover } else { Loss::Failure };
         let error =
             if may_be_in_snapshot { ProposeError::Timeout } else { ProposeError::Lost(loss) };
         (ticket.term < self.first_open).then_some(error)

@@ -1,12 +1,9 @@
 //! Passes the requests of clients to the log.
 //!
-//! A request waits for a leader, as in etcd. Unlike etcd, a follower may give a lost request to the next leader:
+//! A request waits for a leader, as in etcd. If it is lost with a failed leader, it fails: this member may have been cut off
+//! too, and not have heard its client leave. A repeat could then undo a newer write of that client.
 //!
-//! | the request was lost | the next leader gets it | reason |
-//! |---|---|---|
-//! | in this member's own log | never | a leader that was cut off has not heard its clients leave, and they have written newer values |
-//! | in a handover | always | a sick leader hands over where etcd would keep the request |
-//! | with a failed leader | if it fits into a small budget | a burst may have caused the election, and would cause the next one |
+//! Only a request that is lost in a handover goes to the next leader, because a sick leader hands over where etcd would keep it.
 
 use super::budget::{Allowance, Permit};
 use super::handle::Member;
@@ -29,7 +26,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(10);
 /// What happens to a request that is lost with its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OnLoss {
-    /// The next leader may get the request.
+    /// After a handover, the next leader gets the request.
     Repeat,
     /// The request fails, as in etcd.
     Fail,
@@ -51,12 +48,10 @@ impl<'a> Repeat<'a> {
     async fn admit(self, loss: Loss) -> Option<Permit> {
         let Self { budget, bytes } = self;
         match loss {
-            Loss::Replaced => None,
+            Loss::Failure => None,
             // Only a large request has a task of its own, in which it may wait for a permit.
             Loss::Handover if bytes < LARGE_BYTES => budget.try_take(0),
             Loss::Handover => budget.take(bytes).await,
-            Loss::Failure if bytes > budget.size as usize => None,
-            Loss::Failure => budget.try_take(bytes),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The leader fails under load, and no call at another member does.
+//! The leader stops or fails under load. At the other members, only a put that was sent to a failed leader fails.
 //!
 //! The tests measure no times, because the machine may be busy. The simulation checks those.
 
@@ -38,6 +38,8 @@ struct Scene {
     failure: OnceLock<String>,
     /// Whether the calls have the metadata `hasleader`.
     requires_leader: AtomicBool,
+    /// Whether a leader has been killed or paused.
+    may_lose_puts: AtomicBool,
     is_over: AtomicBool,
 }
 
@@ -52,6 +54,7 @@ fn under_load(founders: Cluster, programs: [Program; 3], faults: impl FnOnce(&Sc
         rounds: AtomicU64::new(0),
         failure: OnceLock::new(),
         requires_leader: AtomicBool::new(false),
+        may_lose_puts: AtomicBool::new(false),
         is_over: AtomicBool::new(false),
     };
     thread::scope(|scope| {
@@ -85,8 +88,14 @@ impl Scene {
             if self.requires_leader.load(Ordering::Relaxed) {
                 *client = client.with("hasleader", "true");
             }
-            version += 1;
             let seen = wait(async { timeout(ROUND_TIME_MAX, round(client, watch, key)).await });
+            // A lost put must have no effect, so the version stays.
+            if matches!(&seen, Ok(Err(it)) if it.message().ends_with("previous leader failure"))
+                && self.may_lose_puts.load(Ordering::Relaxed)
+            {
+                continue;
+            }
+            version += 1;
             if !matches!(seen, Ok(Ok(versions)) if versions == [version; 2]) {
                 self.failure.get_or_init(|| format!("put {version} at {}: {seen:?}", site.name));
                 return;
@@ -112,6 +121,7 @@ impl Scene {
     /// Ends a member, and starts it again when the others have gone on without it.
     fn restart(&self, at: u64, signal: Signal) {
         let (site, mut restarts) = (&self.cluster[at], self.restarts[&at].write().unwrap());
+        self.may_lose_puts.fetch_or(signal == Signal::KILL, Ordering::Relaxed);
         let program = site.end(signal);
         self.await_rounds();
         site.start(program);
@@ -122,6 +132,7 @@ impl Scene {
     /// Pauses a member until the others have gone on without it. It then gets the proposals of its old term.
     fn pause(&self, at: u64) {
         let (site, _restarts) = (&self.cluster[at], self.restarts[&at].write().unwrap());
+        self.may_lose_puts.store(true, Ordering::Relaxed);
         site.signal(Signal::STOP);
         let resume = Resume(site);
         self.await_rounds();
@@ -161,12 +172,12 @@ fn founders() -> Cluster {
 const OURS: [Program; 3] = [Program::Raftwire; 3];
 
 #[test]
-fn no_call_fails_if_the_leader_is_killed() {
+fn only_lost_puts_fail_if_the_leader_is_killed() {
     under_load(founders(), OURS, |scene| scene.restart(1, Signal::KILL));
 }
 
 #[test]
-fn no_call_fails_if_the_leader_is_paused() {
+fn only_lost_puts_fail_if_the_leader_is_paused() {
     under_load(founders(), OURS, |scene| scene.pause(1));
 }
 
@@ -227,8 +238,8 @@ fn a_stop_keeps_a_bare_quorum() {
 tests_with_etcd! {
     a_stop_keeps_a_bare_quorum_beside_etcd_3_4: stop_with_a_bare_quorum(Program::Etcd("3.4"));
     a_stop_keeps_a_bare_quorum_beside_etcd_3_7: stop_with_a_bare_quorum(Program::Etcd("3.7"));
-    no_call_fails_and_no_member_ends_beside_etcd_3_4: fail_over_beside("3.4");
-    no_call_fails_and_no_member_ends_beside_etcd_3_5: fail_over_beside("3.5");
-    no_call_fails_and_no_member_ends_beside_etcd_3_6: fail_over_beside("3.6");
-    no_call_fails_and_no_member_ends_beside_etcd_3_7: fail_over_beside("3.7");
+    only_lost_puts_fail_and_no_member_ends_beside_etcd_3_4: fail_over_beside("3.4");
+    only_lost_puts_fail_and_no_member_ends_beside_etcd_3_5: fail_over_beside("3.5");
+    only_lost_puts_fail_and_no_member_ends_beside_etcd_3_6: fail_over_beside("3.6");
+    only_lost_puts_fail_and_no_member_ends_beside_etcd_3_7: fail_over_beside("3.7");
 }

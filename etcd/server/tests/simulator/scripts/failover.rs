@@ -35,10 +35,24 @@ pub(super) async fn under_load(
     hosts: &[&Host],
     fault: impl Future,
 ) -> Effect {
+    load(cluster, hosts, 0, fault).await
+}
+
+/// Does the same while the leader fails. Each writer may lose the one write that it has sent to that leader.
+async fn during_failure(cluster: &'static Cluster, hosts: &[&Host], fault: impl Future) -> Effect {
+    load(cluster, hosts, 1, fault).await
+}
+
+async fn load(
+    cluster: &'static Cluster,
+    hosts: &[&Host],
+    lost_max: u32,
+    fault: impl Future,
+) -> Effect {
     let term = status(cluster, hosts[0]).await.raft_term;
     let (slowest, is_over) = (Cell::new(Duration::ZERO), Cell::new(false));
     let ask = async |host: u8, is_writer: bool| {
-        let mut client = Client::at(cluster, host);
+        let (mut client, mut lost) = (Client::at(cluster, host), 0);
         while !is_over.get() {
             let begin = now();
             let answer = if is_writer {
@@ -46,7 +60,11 @@ pub(super) async fn under_load(
             } else {
                 client.read("none", "").await.map(drop)
             };
-            answer.expect("a request has failed");
+            if let Err(error) = answer {
+                lost += 1;
+                let is_lost = is_writer && error.message().ends_with("previous leader failure");
+                assert!(is_lost && lost <= lost_max, "a request has failed: {error}");
+            }
             slowest.set(slowest.get().max(now() - begin));
             sleep(up_to(ms(10))).await;
         }
@@ -83,7 +101,7 @@ fn one_election_replaces_a_killed_leader() {
         with_judges(plan, async |cluster| {
             let (leader, followers) = roles(cluster);
             let effect =
-                under_load(cluster, &followers, keep_down(leader, Host::kill, ms(2000))).await;
+                during_failure(cluster, &followers, keep_down(leader, Host::kill, ms(2000))).await;
             assert!(effect.new_terms == 1 && effect.slowest_request < ms(1700), "{effect:?}");
         });
     });
@@ -101,7 +119,7 @@ fn one_election_replaces_a_silent_leader_after_14_ticks() {
                 leader.process().unwrap().pause(ms(3000));
                 sleep(ms(100)).await;
             };
-            let effect = under_load(cluster, &followers, pause).await;
+            let effect = during_failure(cluster, &followers, pause).await;
             assert!(
                 effect.new_terms == 1 && (ms(1200)..ms(1700)).contains(&effect.slowest_request),
                 "{effect:?}"
@@ -112,12 +130,12 @@ fn one_election_replaces_a_silent_leader_after_14_ticks() {
 
 #[test]
 #[ignore = "it is slow without optimisation"]
-fn a_leader_whose_log_hangs_is_replaced_and_fails_only_its_own_clients() {
+fn a_leader_whose_log_hangs_is_replaced() {
     run(async |cluster, leader, followers| {
         hang(leader, Area::Log, ms(12_000));
         let mut client = Client { patience: ms(11_000), ..Client::at(cluster, leader.number) };
         let (written, effect) =
-            tokio::join!(write(&mut client), under_load(cluster, &followers, sleep(ms(100))));
+            tokio::join!(write(&mut client), during_failure(cluster, &followers, sleep(ms(100))));
         assert_eq!(written.unwrap_err().message(), "etcdserver: request timed out");
         assert!(effect.new_terms == 1 && effect.slowest_request < ms(1700), "{effect:?}");
     });

@@ -61,6 +61,7 @@ fn a_leader_that_was_cut_off_does_not_undo_newer_writes() {
         let (mut lost, mut client) = (patient(cluster, leader), patient(cluster, followers[0]));
         grant(&mut lost, 1, 600).await;
         let go_on = async {
+            sleep(ms(2000)).await;
             revoke(&mut client, 1).await;
             grant(&mut client, 1, 600).await;
             must_succeed(&mut client, "KV/Put", plain_put("k", b"new".to_vec())).await;
@@ -79,6 +80,29 @@ fn a_leader_that_was_cut_off_does_not_undo_newer_writes() {
         assert!(found.iter().any(|pair| pair.ends_with(b"new")), "the newer value is gone");
         assert!(exists(&mut client, "leased").await, "the newer lease is gone");
         assert_refused(answer, "previous leader failure");
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_follower_that_was_cut_off_with_its_leader_does_not_undo_newer_writes() {
+    run_seeds(3, |_| {
+        with_cluster(Plan::quiet(5), async |cluster| {
+            let (leader, followers) = roles(cluster);
+            let [mut lost, mut client] = [0, 1].map(|at| patient(cluster, followers[at]));
+            let go_on = async {
+                sleep(ms(2500)).await;
+                must_succeed(&mut client, "KV/Put", plain_put("k", b"new".to_vec())).await;
+            };
+            let cut_off = [leader.number, followers[0].number];
+            let others = [1, 2, 3].map(|at| followers[at].number);
+            let old = plain_put("k", b"old".to_vec());
+            let ((), answer) =
+                tokio::join!(split(&cut_off, &others, go_on), lost.command("KV/Put", &old));
+            let found = client.read("k", "").await.unwrap().kvs;
+            assert!(found.iter().any(|pair| pair.ends_with(b"new")), "the newer value is gone");
+            assert_refused(answer, "previous leader failure");
+        });
     });
 }
 

@@ -1,7 +1,7 @@
 //! Simulator tests that inject specific faults in a fixed order. The seed varies the timing and the choice of members.
 //!
 //! ```text
-//! failover   how fast a leader is replaced, and that no request fails or runs twice
+//! failover   how fast a leader is replaced, and that no request runs twice
 //! resets     proxies and firewalls that reset connections, and the leases of a leader of etcd
 //! quorum     isolated members, learners, and changes of members
 //! distance   round trips at a follower, and writes that it commits before the leader
