@@ -142,6 +142,9 @@ fn quick_election(case: &Case<'_>) -> Option<f64> {
         Event::Burst { count, stall_ms: ms @ 1.., .. } => {
             count + u32::try_from(ms / WRITE_INTERVAL_MS).unwrap_or(0)
         }
+        Event::SlowDisk { who: Who::Leader, ms, .. } => {
+            u32::try_from(ms / WRITE_INTERVAL_MS).unwrap_or(0)
+        }
         _ if *sync_ms == 0 => 0,
         Event::LargeEntries { count, .. } | Event::Burst { count, .. } => count,
         Event::LargeAnswers { count, .. } => count + (count + 2) * WRITES_BESIDE,
