@@ -31,6 +31,11 @@ pub(super) async fn exists(client: &mut Client, key: &str) -> bool {
     client.read(key, "").await.unwrap().count == 1
 }
 
+/// Waits until the member has replaced a leader that it cannot reach. A read waits for that, but a write would be lost.
+pub(super) async fn await_next_leader(client: &mut Client) {
+    client.read("none", "").await.unwrap();
+}
+
 pub(super) async fn is_compacted(client: &mut Client, revision: i64) -> bool {
     let range = RangeRequest { key: "none".into(), revision, ..Default::default() };
     let read = client.command("KV/Range", &range).await;

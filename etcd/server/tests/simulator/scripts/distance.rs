@@ -587,8 +587,7 @@ fn large_writes_that_are_lost_with_a_leader_do_not_hold_up_new_writes() {
             let client = &mut Client { patience: ms(9000), ..Client::at(cluster, others[0]) };
             split(&[leader.number], &others, async {
                 start_large_puts(cluster, others[0], 40);
-                // This write waits for the election.
-                must_succeed(client, "KV/Put", plain_put("small", "")).await;
+                await_next_leader(client).await;
                 let longest = slowest_small_put(client, ms(10_000)).await;
                 assert!(longest < ms(3000), "a small write took {longest:?}");
                 assert!(!exists(client, "large").await);

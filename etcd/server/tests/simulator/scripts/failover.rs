@@ -39,7 +39,11 @@ pub(super) async fn under_load(
 }
 
 /// Does the same while the leader fails. Each writer may lose the one write that it has sent to that leader.
-async fn during_failure(cluster: &'static Cluster, hosts: &[&Host], fault: impl Future) -> Effect {
+pub(super) async fn during_failure(
+    cluster: &'static Cluster,
+    hosts: &[&Host],
+    fault: impl Future,
+) -> Effect {
     load(cluster, hosts, 1, fault).await
 }
 

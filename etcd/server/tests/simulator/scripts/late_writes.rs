@@ -1,7 +1,8 @@
 //! Tests that a write which a member makes by itself has no effect after its reason has passed.
 
 use super::calls::{
-    alarms, assert_refused, delete, exists, grant, must_fail, must_succeed, put, status,
+    alarms, assert_refused, await_next_leader, delete, exists, grant, must_fail, must_succeed, put,
+    status,
 };
 use super::{roles, run_on_three};
 use crate::clients::keys::plain_put;
@@ -66,6 +67,7 @@ fn a_waiter_that_gives_up_and_wins_elsewhere_stays_the_only_owner() {
 
         cut_off(cluster, first, async {
             waiter.abort();
+            await_next_leader(&mut client).await;
             delete(&mut client, "q/1".into()).await;
             assert!(enter(cluster, second, method, 2).await.unwrap());
         })
@@ -89,6 +91,7 @@ fn a_withdrawal_that_is_lost_with_its_leader_is_not_repeated() {
         let waiter = queue_up(&mut client, leader, LOCK).await;
         cut_off(cluster, leader, async {
             waiter.abort();
+            await_next_leader(&mut client).await;
             delete(&mut client, "q/1".into()).await;
         })
         .await;
@@ -142,7 +145,10 @@ fn a_release_that_is_lost_with_its_leader_is_not_repeated() {
         grant(&mut client, 1, 600).await;
         let campaign = CampaignRequest { name: "q".into(), lease: 1, ..Default::default() };
         let CampaignResponse { leader: key, .. } = client.call(CAMPAIGN, &campaign).await.unwrap();
-        let win_again = must_succeed(&mut client, CAMPAIGN, campaign);
+        let win_again = async {
+            await_next_leader(&mut client).await;
+            must_succeed(&mut client, CAMPAIGN, campaign).await;
+        };
         let (_, released) = tokio::join!(cut_off(cluster, leader, win_again), async {
             if seed % 2 == 0 {
                 lost.command("v3lockpb.Lock/Unlock", &UnlockRequest { key: "q/1".into() }).await

@@ -1,6 +1,8 @@
 //! Tests that a write which is lost or given up neither returns later nor delays other writes.
 
-use super::calls::{assert_refused, exists, grant, must_fail, must_succeed, put, renew, revoke};
+use super::calls::{
+    assert_refused, await_next_leader, exists, grant, must_fail, must_succeed, put, renew, revoke,
+};
 use super::{assert_of_runs, roles, run_on_three, run_seeds};
 use crate::clients::keys::plain_put;
 use crate::cluster::{Client, Cluster, Host, peer_url, within};
@@ -61,7 +63,7 @@ fn a_leader_that_was_cut_off_does_not_undo_newer_writes() {
         let (mut lost, mut client) = (patient(cluster, leader), patient(cluster, followers[0]));
         grant(&mut lost, 1, 600).await;
         let go_on = async {
-            sleep(ms(2000)).await;
+            await_next_leader(&mut client).await;
             revoke(&mut client, 1).await;
             grant(&mut client, 1, 600).await;
             must_succeed(&mut client, "KV/Put", plain_put("k", b"new".to_vec())).await;
@@ -91,7 +93,7 @@ fn a_follower_that_was_cut_off_with_its_leader_does_not_undo_newer_writes() {
             let (leader, followers) = roles(cluster);
             let [mut lost, mut client] = [0, 1].map(|at| patient(cluster, followers[at]));
             let go_on = async {
-                sleep(ms(2500)).await;
+                await_next_leader(&mut client).await;
                 must_succeed(&mut client, "KV/Put", plain_put("k", b"new".to_vec())).await;
             };
             let cut_off = [leader.number, followers[0].number];

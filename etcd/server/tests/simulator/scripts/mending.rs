@@ -4,7 +4,7 @@ use super::calls::{add_member, exists, grant, put, renew, status};
 use super::damage::{
     RIGHT, WRONG, erase_checksums, flip, flip_text, forbid_mending, restart_with_wrong_value, run,
 };
-use super::failover::under_load;
+use super::failover::{during_failure, under_load};
 use super::{await_words, roles, run_seeds};
 use crate::cluster::events::{HARMED, await_incident};
 use crate::cluster::{Client, Cluster, DATABASE, Host, retry, within};
@@ -80,7 +80,7 @@ fn a_member_mends_itself_under_load_and_keeps_its_id() {
             // A mended member must need no supervisor.
             sleep(ms(10)).await;
             let _no_restart = host.hold();
-            Box::pin(under_load(cluster, &others[..1], Box::pin(await_mended(cluster, host))))
+            Box::pin(during_failure(cluster, &others[..1], Box::pin(await_mended(cluster, host))))
                 .await;
             await_incident(host.number, Incident::Mended).await;
             assert_eq!(status(cluster, host).await.header.unwrap().member_id, id);

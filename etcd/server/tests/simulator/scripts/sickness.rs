@@ -2,7 +2,7 @@
 
 use super::calls::{assert_refused, exists, grant, lease, must_succeed, put, renew, status, write};
 use super::damage::{self, flip};
-use super::failover::under_load;
+use super::failover::{during_failure, under_load};
 use super::memory::flood;
 use super::{assert_of_runs, await_words, roles, run_on_three, run_seeds};
 use crate::clients::keys::plain_put;
@@ -456,7 +456,10 @@ async fn fill(cluster: &'static Cluster, host: &Host, area: Area, writer: &Host)
     host.drive.0.with(|it| it.full = Some(area));
     let mut client = Client::at(cluster, writer.number);
     let is_full = async || {
-        put(&mut client, &format!("{:9000}", cluster.unique()), 0).await.unwrap();
+        // A leader loses the put that fills its log.
+        if let Err(error) = put(&mut client, &format!("{:9000}", cluster.unique()), 0).await {
+            assert!(error.message().ends_with("previous leader failure"), "{error}");
+        }
         probe_has(host, "/metrics", "cause=\"full_disk\"} 1").await
     };
     until(ms(20_000), "for a full disk", is_full).await;
@@ -482,7 +485,7 @@ fn a_leader_with_a_full_disk_steps_aside_and_returns_when_there_is_room() {
             for area in [Area::Log, Area::State, Area::Names] {
                 move_leader(cluster, leader.number).await.unwrap();
                 let filled = Box::pin(fill(cluster, leader, area, followers[0]));
-                let effect = Box::pin(under_load(cluster, &followers, filled)).await;
+                let effect = Box::pin(during_failure(cluster, &followers, filled)).await;
                 assert!(effect.slowest_request < ms(500), "{effect:?}");
                 sleep(ms(5000)).await;
                 assert!(probe_has(leader, "/readyz", " 503 ").await);
