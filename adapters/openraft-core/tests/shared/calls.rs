@@ -74,7 +74,7 @@ async fn a_host_at_all_interfaces_needs_an_address() {
     let error = Host::bind(settings(1), "0.0.0.0:0").unwrap_err().to_string();
     assert!(error.contains("0.0.0.0") && error.contains("HostConfig::address"), "{error}");
     let error = Host::listen(1, ClusterId(7), "0.0.0.0:0").unwrap_err().to_string();
-    assert!(error.contains("use Host::start"), "{error}");
+    assert!(error.contains("use Host::bind"), "{error}");
     let named = settings(1).address("127.0.0.1:7001");
     let error = Host::bind(named.clone(), "0.0.0.0:0").unwrap_err().to_string();
     assert!(error.contains("secret") && error.contains("trusts_network"), "{error}");
