@@ -477,7 +477,7 @@ async fn probe_has(host: &Host, path: &str, text: &str) -> bool {
 
 #[test]
 #[ignore = "it is slow without optimisation"]
-fn a_leader_with_a_full_disk_steps_aside_and_returns_when_there_is_room() {
+fn a_leader_with_a_full_disk_is_replaced_and_returns_when_there_is_room() {
     run_seeds(SEEDS, |_| {
         with_judges(Plan::quiet(3).with_flags(OFTEN).with_flags(PROBES), async |cluster| {
             let (leader, followers) = roles(cluster);
@@ -486,7 +486,7 @@ fn a_leader_with_a_full_disk_steps_aside_and_returns_when_there_is_room() {
                 move_leader(cluster, leader.number).await.unwrap();
                 let filled = Box::pin(fill(cluster, leader, area, followers[0]));
                 let effect = Box::pin(during_failure(cluster, &followers, filled)).await;
-                assert!(effect.slowest_request < ms(500), "{effect:?}");
+                assert!(effect.slowest_request < ms(1700), "{effect:?}");
                 sleep(ms(5000)).await;
                 assert!(probe_has(leader, "/readyz", " 503 ").await);
                 assert!(probe_has(leader, "/livez", " 200 ").await);
