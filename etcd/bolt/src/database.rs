@@ -274,7 +274,7 @@ impl Database {
                 }
                 return Ok(Progress::Advanced);
             }
-            // An older state may have removed values, in pages that are not free yet.
+            // An older snapshot may hold pages that contain deleted values. Wait until those pages are free.
             Phase::Erase(_) if writer.old.has_state_before(state.first_commit) => {
                 return Ok(Progress::Blocked);
             }

@@ -23,7 +23,7 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// The approximate number of bytes that one step writes. Each time the disk is full, the next size applies.
+/// The approximate number of bytes that one step writes. If the disk is full, the steps use the next smaller size.
 ///
 /// Other commits wait during a step, and the file may temporarily grow by its size. But each step needs two syncs, and
 /// any sync may be slow. With the first size, 60 MB of data take about as many syncs as in etcd.
@@ -75,7 +75,7 @@ pub(crate) enum Phase {
     /// The nodes in these pages have not moved yet.
     Slide(Range<u64>),
     Cut,
-    /// The free pages from this one on may still have their old bytes.
+    /// Overwrites the free pages with zeros, beginning at this page number.
     Erase(u64),
 }
 

@@ -1,6 +1,6 @@
 //! Overwrites free pages with zeros, so that a [defragmentation](crate::defragment) leaves no removed value.
 //!
-//! Pages in use need no such care. This crate and bbolt write each node as a whole, with zeros after its last item.
+//! Pages in use contain no old bytes. This crate and bbolt write each node as a whole, with zeros after its last item.
 
 use crate::defragment::STEP_BYTES;
 use crate::space::Space;
@@ -10,14 +10,14 @@ use std::io;
 /// The most bytes that one call reads or writes. No page is larger.
 const RUN_BYTES_MAX: usize = 256 << 10;
 
-/// Erases the free pages from `first` on, without a sync. Returns the page to go on with, or `None` at the end of the file.
+/// Erases the free pages from `first` on, without a sync. Returns the next page to erase, or `None` at the end of the file.
 pub(crate) fn erase_free_pages(
     store: &Store,
     space: &Space,
     first: u64,
 ) -> io::Result<Option<u64>> {
     let page_bytes = store.page_bytes as u64;
-    // The file is longer than its last commit says, if it could not be cut.
+    // If truncating has failed, the file has further pages after the end of the last commit.
     let end = store.file.length()?.div_ceil(page_bytes);
     let (mut page, mut step_bytes) = (first, 0);
     while page < end && step_bytes < STEP_BYTES[0] {

@@ -48,7 +48,7 @@ impl OldStates {
         self.0.iter().flat_map(|state| &state.replaced)
     }
 
-    /// Returns whether a state before this commit still holds pages.
+    /// Returns whether a snapshot that is older than `commit` still keeps pages from being freed.
     pub(crate) fn has_state_before(&self, commit: u64) -> bool {
         self.0.first().is_some_and(|oldest| oldest.commit < commit)
     }

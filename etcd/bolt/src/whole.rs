@@ -81,9 +81,9 @@ pub struct FileCopy {
     part: Vec<u8>,
     taken: usize,
     next_page: u64,
-    /// Has at least the first page of each node of the state, and no page that the state does not use.
+    /// Marks the first page of each node in the snapshot. It never marks a free page.
     nodes: Space,
-    /// The page after the last node that has begun before `next_page`.
+    /// The end of the last node that the copy has reached. A node may span several pages, which must not be zeroed.
     node_end: u64,
 }
 
@@ -140,7 +140,7 @@ impl FileCopy {
             if self.nodes.is_used(page) {
                 self.node_end = page + 1 + u64::from(Header::read(bytes).overflow);
             } else {
-                // The page may have a removed value, or one of a later state.
+                // An unused page may contain a deleted value, or a value that was written after the snapshot.
                 bytes.fill(0);
             }
         }

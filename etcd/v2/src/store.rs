@@ -189,7 +189,7 @@ impl Store {
         })
     }
 
-    /// Lets a watcher end with the first change of users or roles after which `is_allowed` returns false.
+    /// Calls `is_allowed` after each change of users or roles, and ends the watcher if it returns false.
     ///
     /// The watcher still gets the events from before that change.
     pub fn watch_while(

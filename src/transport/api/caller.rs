@@ -48,7 +48,8 @@ impl<M: TransportMessage> Transport<M> {
 
     /// Sets a handler that gets its calls in the order of their arrival, in the task of their connection.
     ///
-    /// The handler must return at once, and call [`Call::answer`] now or later. A request of up to 2 KiB shares its memory with others.
+    /// The handler must not block. It may call [`Call::answer`] after it has returned.
+    /// Requests of up to 2 KiB share one buffer, so a kept request keeps that buffer allocated.
     #[doc(hidden)]
     pub fn answer_ordered_calls(&self, name: &str, handler: impl Fn(Call) + Send + Sync + 'static) {
         self.handlers.set(name, &Handler::Ordered(Arc::new(handler)));

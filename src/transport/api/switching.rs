@@ -15,7 +15,8 @@ impl<M> Transport<M> {
 
     /// Returns whether to reach `peer` on your old network. It needs [`detect_old_peers`](Self::detect_old_peers).
     ///
-    /// While any stream with the peer is open, the result is `Some(false)`. So it is if the peer sends a request before the first dial has ended. Otherwise:
+    /// While any stream with the peer is open, the result is `Some(false)`. It is also `Some(false)` if the peer sends a request
+    /// before the first dial has ended. Otherwise:
     ///
     /// | the last dial found | result |
     /// |---|---|

@@ -51,7 +51,8 @@ impl Peer {
     /// Returns what a message must wait for: the messages that are still in the queue `earlier`.
     pub(super) fn after(&self, earlier: &SendQueue, class: MessageClass) -> Option<After> {
         // Clients' writes wait without a limit, because raft does not restore their order.
-        // In etcd's dialects, a proposal passes a small one that hangs, as it does in etcd. A large one is only slow.
+        // In etcd's dialects, a proposal may overtake a small request that hangs, as in etcd.
+        // It waits for a large request, because that probably needs the time for its transfer.
         let is_slow = || earlier.level().bytes >= self.large_bytes;
         let needs_order = class == MessageClass::Other
             || (class == MessageClass::Proposal && (self.has_dialect || is_slow()));

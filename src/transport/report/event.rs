@@ -138,7 +138,7 @@ pub enum Event<'a> {
     /// If the peer leads, a raft with pre-vote need not wait for its election timeout. The evidence may be false,
     /// because a firewall or a proxy may refuse too. So first wait for one more heartbeat, and ignore the event if the
     /// leader's leases rely on the timeouts of its followers. A host that hangs or vanishes causes no event.
-    /// Nor does an idle peer among many, because it has no streams.
+    /// In a large cluster an idle peer has no streams, so it causes no event either.
     ///
     /// The event comes once for each of the two streams, after the last message of that stream.
     #[non_exhaustive]

@@ -71,7 +71,7 @@ pub trait Format<T> {
     #[doc(hidden)]
     const IS_BYTES: bool = false;
 
-    /// Whether `decode` takes all that `encode` writes, so that the sender need not try it.
+    /// Whether `decode` accepts every output of `encode`. The sender then skips its trial decoding.
     #[doc(hidden)]
     const ALWAYS_DECODES: bool = Self::IS_BYTES;
 }

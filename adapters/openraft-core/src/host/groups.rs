@@ -23,7 +23,7 @@ pub(crate) trait Forwarded: Send + Sync {
     fn read(&self) -> BoxFuture<'_, Bytes>;
 }
 
-/// Counts a write of another node, until it is dropped.
+/// Keeps the forwarder alive until the write of another node is answered.
 pub(crate) type OpenWrite = watch::Receiver<()>;
 
 pub(crate) struct Group {

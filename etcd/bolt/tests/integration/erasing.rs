@@ -7,7 +7,7 @@ use raftwire_testkit::{Disk, FaultDisk};
 use std::io::Read;
 use std::path::Path;
 
-/// Each removed value consists of repetitions of this. The model writes nothing like it.
+/// Each removed value repeats this marker. No other value contains it.
 const MARK: &[u8] = b"<secret>";
 
 fn has_mark(file: &[u8]) -> bool {

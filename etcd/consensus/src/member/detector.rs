@@ -26,7 +26,7 @@ pub(super) struct Detector {
     leaders: [Leader; 2],
     is_patient_until: u64,
 
-    /// The last term that this member has lost, and the extra heartbeats that it still owes for that term.
+    /// The last term in which this member was deposed, and how many extra heartbeats it will still send for that term.
     led_term: u64,
     heartbeats_left: u32,
     next_heartbeat: u64,
@@ -100,7 +100,7 @@ impl Detector {
 
     /// Returns the term of an extra heartbeat that this member must send to all voters now.
     ///
-    /// A leader that was replaced against its will shows that it was alive. It repeats that in each tick, because
+    /// A deposed leader sends such heartbeats to show that it has only stalled. It sends one in each tick, because
     /// connections may still be broken.
     pub(super) fn take_heartbeat(&mut self, raft: &Raft) -> Option<u64> {
         if raft.role() == Role::Leader {

@@ -135,7 +135,7 @@ pub enum ProposeError {
 pub enum Loss {
     /// Another member was the leader, and has handed over.
     Handover,
-    /// The leader has failed, or was this member.
+    /// The leader has failed, or this member was the leader and was replaced.
     Failure,
 }
 

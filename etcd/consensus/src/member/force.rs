@@ -4,7 +4,7 @@
 //! entries, so etcd can read the log afterwards.
 //!
 //! etcd cuts the log at the commit index on disk. But that index may be old, and a client may have got
-//! an answer for any later entry. No client was told that such an entry has failed for certain.
+//! an answer for any later entry. Keeping these entries is safe, because no client was told that they have no effect.
 //!
 //! Source: etcd `server/etcdserver/bootstrap.go` and `server/storage/util.go`.
 
@@ -74,7 +74,7 @@ pub(super) fn force_new_cluster(
 
 /// Returns the members at the end of the log, and the indexes of the changes that must become empty entries.
 ///
-/// Those changes are not known as committed, and would keep this member from starting.
+/// A change is cancelled if it may be uncommitted, and applying it would prevent the start of this member.
 fn replay(
     id: MemberId,
     stored: &StoredState,

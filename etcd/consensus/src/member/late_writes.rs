@@ -2,14 +2,14 @@
 //!
 //! The log makes an entry durable. A commit of the state machine only shortens the next start, so the state machine
 //! says when it wants one. The commit index normally reaches the disk with the next entries. If none follow, it gets
-//! a write of its own, because a forced start of etcd drops the entries behind it.
+//! a write of its own. Otherwise etcd's `--force-new-cluster` would drop the entries after the stored commit index.
 //!
 //! With a few steady writes in each second, that would double the syncs of the log. So the member then notes the index
 //! in the log's witness, which needs no sync, and waits longer for the next entries.
 //!
 //! A member also writes to the witness which entries a follower [may commit early](super::distance).
 //! If the member has not committed one after [`VOUCHED_DELAY`], it syncs the witness.
-//! A follower may have acknowledged that write, and the note tells an operator which survivor has it.
+//! A follower may have answered that write. After a disaster, the witness shows the operator which member has it.
 
 use super::{Member, NodeError};
 use crate::state_machine::{CommitWaits, StateMachine};
@@ -80,7 +80,7 @@ impl LateWrites {
         self.index.is_steady() && committed > self.index.synced.max(self.index.noted)
     }
 
-    /// Returns whether the witness needs a sync. Without it, a loss of power could hide which survivor has a write.
+    /// Returns whether the witness needs a sync. Without the sync, a power loss could erase the record of an answered write.
     pub(super) fn is_note_sync_due(&self) -> bool {
         self.index.vouched.is_some_and(|(_, due)| due <= self.now)
     }

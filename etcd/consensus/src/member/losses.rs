@@ -21,7 +21,7 @@ pub(super) struct Losses {
     are_provable: bool,
     /// The last snapshot of a leader that this member has installed since its start.
     pub(super) installed: Position,
-    /// The last term that a handover has ended.
+    /// The last term that ended with a handover.
     handed_over: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Decides for how long a leader may act without asking a quorum. It renews leases during that time.
+//! Decides for how long a leader may renew leases without asking a quorum.
 //!
 //! The unit is the *window*: the shortest election timeout of any voter. A follower waits at least that long before it
 //! replaces a silent leader, and then adds at least that much to each lease. So each follower tells its leader its
@@ -11,9 +11,9 @@ use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType};
 use std::time::Duration;
 
-/// The election timeout of a voter that has told none. This is etcd's default.
+/// The election timeout that is assumed for a voter which reports none. This is etcd's default.
 const USUAL_TIMEOUT: Duration = Duration::from_secs(1);
-/// Such a voter waits for at least this many of the leader's ticks. Otherwise it would keep starting elections.
+/// The assumed timeout is at least this many ticks. A voter with a shorter one would keep starting elections.
 const TIMEOUT_TICKS_MIN: u32 = 2;
 
 /// The latest heartbeats of a leader that a quorum has answered.
@@ -27,7 +27,7 @@ pub(crate) struct Confirmation<T> {
 
 #[derive(Debug, Default)]
 pub(super) struct Trust {
-    /// The election timeouts that the other members have told.
+    /// The election timeouts that the other members have reported.
     timeouts: Vec<(MemberId, Duration)>,
     last: Option<Confirmation<Duration>>,
     /// When the leader has read the answers of `last`.
@@ -37,7 +37,7 @@ pub(super) struct Trust {
 }
 
 impl Trust {
-    /// Returns until when the leader trusts answers that it reads `now`, to heartbeats that it has `sent`.
+    /// Returns until when the leader may renew leases. It sent the heartbeats at `sent`, and reads their answers at `now`.
     ///
     /// The window counts from the arrival, as in etcd, so that the distance to the followers does not matter. But after
     /// a silence, answers may have waited in a socket for any time. For those, only the time of the heartbeats is certain.
@@ -70,7 +70,8 @@ impl<S: StateMachine> Member<S> {
         if answer.commit > 0 {
             timeouts.push((answer.from, Duration::from_millis(answer.commit)));
         } else if answer.log_term > 0 || answer.reject {
-            // Up to 0.1.6, a follower of raftwire does not wait after a reset. Only the time that it adds covers two windows.
+            // A follower on 0.1.6 may start an election right after a connection reset. The time that it adds to leases
+            // covers only one election timeout. The leader may answer for two windows, so each window must be half as long.
             timeouts.push((answer.from, self.config.election_timeout() / 2));
         }
     }
@@ -105,7 +106,8 @@ impl<S: StateMachine> Member<S> {
 mod tests {
     use super::*;
 
-    /// Takes when heartbeats have left and were answered. Returns the end of the trust. All times are in tenths of a window.
+    /// Each pair holds the times of a heartbeat and of its answer. Returns until when the leader may renew leases.
+    /// All times are in tenths of a window.
     fn trusted_until(answers: &[(u64, u64)]) -> u64 {
         let (mut trust, time) = (Trust::default(), Duration::from_secs);
         for &(sent, now) in answers {

@@ -199,7 +199,7 @@ impl<S: StateMachine> Node<S> {
         self.mailbox().propose_group(options, group)
     }
 
-    /// Waits until the link to the leader breaks, from this call on. Forwarded requests may be lost then.
+    /// Waits for the next failure of the connection to the leader. Forwarded requests may be lost with it.
     pub fn broken_link(&self) -> impl Future<Output = ()> {
         self.mailbox().broken_link.notified()
     }
@@ -214,7 +214,8 @@ impl<S: StateMachine> Node<S> {
         answer.await.unwrap_or(Err(ReadError::Stopped))
     }
 
-    /// Waits until the state machine has all entries that this member knows to be committed, also early. It asks no other member.
+    /// Waits until the state machine has all entries that this member knows to be committed.
+    /// That includes early commits. The call asks no other member.
     ///
     /// # Errors
     ///

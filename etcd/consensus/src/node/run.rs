@@ -118,7 +118,7 @@ struct NodeLoop<S: StateMachine> {
     /// The commit index and the log's last index, as the loop has last published them.
     published_ends: (u64, u64),
     published_confirmation: Option<Confirmation<Duration>>,
-    /// How long the last turn has taken from its sync of the log on.
+    /// The time from the start of the last sync of the log to the end of that turn.
     last_sync: Duration,
     /// The ticks since the cluster removed this member.
     removed_ticks: u32,
@@ -170,7 +170,7 @@ impl<S: StateMachine> NodeLoop<S> {
             for _ in 0..self.ticks.take() {
                 let since_tick = self.mailbox.last_tick().elapsed();
                 let has_stalled = since_tick.saturating_sub(self.config.tick) > LONG_STALL;
-                // The only voter needs no stream to commit, and the pause could use up the gap between two stalls.
+                // A single voter commits without connections, so it does not wait for its peers to reconnect.
                 if has_stalled && !self.member.is_only_voter() {
                     tokio::time::sleep(RECONNECT_TIME).await;
                 }
@@ -289,7 +289,7 @@ impl<S: StateMachine> NodeLoop<S> {
         Ok(())
     }
 
-    /// Lets a leader read the answers to its new heartbeats, if its trust would not outlast another slow sync.
+    /// Lets a leader read the answers to its heartbeats before a slow sync, if its right to renew leases would expire during that sync.
     ///
     /// The leader renews leases only while it trusts its quorum, and it cannot read answers during a sync.
     /// It waits for at most one tick. All other inputs stay queued, so that no entry is committed before the leader

@@ -168,7 +168,7 @@ impl Hub {
         }
     }
 
-    /// Drops events until the rest fit into the reserve. The clients that burden it most lose theirs first.
+    /// Drops events until the rest fit into the reserve. It begins with the clients that have the largest and oldest backlog.
     fn reclaim(&mut self, reserve: &Reserve, revision: i64) {
         let mut users = reserve.users();
         users.sort_by_cached_key(|queue| Reverse(queue.lock().burden(revision)));

@@ -35,7 +35,7 @@ pub(crate) struct Queue(Mutex<Client>);
 
 /// The memory that the events of all queues together may take beyond [`QUEUE_BYTES_MAX`] each.
 ///
-/// The queue that overdraws it may belong to a client that reads well. So the hub chooses who must return memory.
+/// The event that exceeds the reserve may belong to a fast client. So the hub chooses which queue must drop events.
 #[derive(Debug, Default)]
 pub(crate) struct Reserve {
     pub(crate) bytes_max: AtomicUsize,
@@ -157,7 +157,7 @@ pub(crate) struct Client {
     /// Whether a request for progress waits for the watches that are behind.
     pub(crate) wants_progress: bool,
     items: VecDeque<Item>,
-    /// The size of all items, and that of the responses among them.
+    /// `bytes` is the size of all items. `response_bytes` counts only the responses.
     bytes: usize,
     response_bytes: usize,
     share: Share,
@@ -320,7 +320,8 @@ impl Client {
         may_grow
     }
 
-    /// Returns the size of the events that the history could replace. Only those count against limits that all streams share.
+    /// Returns the size of the queued events, which the stream could read again from the history.
+    /// Only these count against the limits that all streams share.
     const fn change_bytes(&self) -> usize {
         self.bytes - self.response_bytes
     }
@@ -332,8 +333,8 @@ impl Client {
 
     /// Returns the size of the queued events, times the revisions for which the client has left them unread.
     ///
-    /// Size alone would spare many clients that have stopped with shorter queues.
-    /// Age alone would spare one that has stopped later, with a much longer queue.
+    /// A ranking by size alone would miss stalled clients that have short queues.
+    /// A ranking by age alone would miss a client that has stalled recently with a very long queue.
     pub(super) fn burden(&self, revision: i64) -> u64 {
         let first = self.changes().next().map_or(revision, |(change, _)| change.revision);
         let age = revision.abs_diff(first.max(self.popped_at)) + 1;

@@ -187,7 +187,7 @@ impl Caller {
         Ok(Allowed { auth_revision: Some(revision) })
     }
 
-    /// Does what [`check`](Self::check) does for a watch. Returns whose rights the watch needs from now on.
+    /// Checks the rights for a new watch, as [`check`](Self::check) does. Returns the user who owns the watch.
     pub(crate) fn check_owner(
         &self,
         member: &Member,
@@ -247,14 +247,14 @@ impl Allowed {
     }
 }
 
-/// Waits until the member has applied what the cluster has answered.
+/// Waits until the member has applied all writes that the cluster has acknowledged.
 async fn catch_up(member: &Member) {
     // Without a leader, the caller must not wait for the timeout of a request.
     let patience = member.server.node.config().election_timeout();
     let _ = Box::pin(timeout(patience, member.read())).await;
 }
 
-/// Returns the revision at which the user was recognised.
+/// Runs `check` with the rights of `user`. Returns the auth revision at which the user was authenticated.
 fn check_user(
     member: &Member,
     user: Option<&User>,

@@ -28,7 +28,7 @@ const QUOTA_PARTS: u64 = 64;
 const QUIET_TIME: Duration = Duration::from_millis(300);
 
 /// The default interval. Operators copy the file of a running member, and that copy may lack one second of writes.
-/// The rest of that second is for the commit itself, and for a follower to learn of the write.
+/// The other 300 ms allow for the commit itself, and for the write to reach a follower.
 const INTERVAL: Duration = Duration::from_millis(700);
 
 impl Default for CommitPace {

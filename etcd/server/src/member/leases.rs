@@ -40,7 +40,7 @@ pub(crate) fn extension(config: &NodeConfig) -> Duration {
 ///
 /// A leader that was paused or cut off may have been replaced without knowing it. So it answers at once only while it
 /// [trusts its quorum](raftwire_consensus::Node::is_trusted), and otherwise waits for one.
-/// The [extension] covers that time, so no lease ends earlier than its client was told.
+/// The next leader adds an [extension] to each lease. So a late answer of the old leader promises no more time than the lease has.
 pub(crate) async fn renew(member: &Member, ids: &[i64]) -> Result<Vec<i64>, Error> {
     // The leases in a damaged file may be wrong. `NotLeader` makes the caller ask a healthy leader.
     member.check_trusted().map_err(|_| Error::NotLeader)?;
@@ -173,7 +173,8 @@ pub(crate) async fn time_to_live(
         let lease = member.wait_for_store(move |store| store.lease(id, true, Duration::ZERO));
         keys = lease.await?.map(|it| it.keys).unwrap_or_default();
     }
-    // This comes last, because the keys may take a while. It also fails if a new leader may still lack the lease.
+    // Read the remaining time last, because reading the keys may be slow.
+    // This call fails if a new leader has not applied all earlier entries yet.
     let Some((granted_ttl, remaining)) = time(member, term, id)? else { return Ok(None) };
     let ttl = remaining.as_secs().try_into().unwrap_or(i64::MAX);
     // A follower of etcd fills in the header, and panics if there is none.

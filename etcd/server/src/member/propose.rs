@@ -3,7 +3,8 @@
 //! A request waits for a leader, as in etcd. If it is lost with a failed leader, it fails: this member may have been cut off
 //! too, and not have heard its client leave. A repeat could then undo a newer write of that client.
 //!
-//! Only a request that is lost in a handover goes to the next leader, because a sick leader hands over where etcd would keep it.
+//! The member repeats a request only after a handover. A sick leader hands over by itself, while a leader of etcd would
+//! stay and commit the request.
 
 use super::budget::{Allowance, Permit};
 use super::handle::Member;
@@ -32,7 +33,7 @@ pub(crate) enum OnLoss {
     Fail,
 }
 
-/// What a lost request needs to go to the next leader.
+/// The budget that a lost request must fit into before it is repeated, and the size of that request.
 #[derive(Clone, Copy)]
 pub(super) struct Repeat<'a> {
     pub(super) budget: &'a Allowance,
@@ -161,7 +162,7 @@ async fn submit_large(
             waited.map_err(|error| if has_leader() { error } else { ProposeError::Dropped })?;
         let term = server.node.with_status(|status| status.term);
         let permit = Mutex::new(permit);
-        // A request may be lost with its link or its leader. Others must not wait for its timeout.
+        // A request may be lost with its link or its leader. Free its budget then, so that other requests need not wait for its timeout.
         let release = || *permit.lock().unwrap_or_else(PoisonError::into_inner) = None;
         let submit = || async {
             // Without a leader, do not submit the request. Little time may be left after the wait for the permit.

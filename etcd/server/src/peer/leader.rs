@@ -33,7 +33,7 @@ pub(crate) struct LeaderClient {
     pub(super) member: Arc<Member>,
     pub(super) client: Arc<PeerClient>,
     /// The connections that carry only requests about leases. The leader serves them outside its raft thread.
-    /// Any other request would move its connection back to that thread.
+    /// If such a connection carried another request, the leader would move it back to the raft thread.
     pub(super) lease_client: PeerClient,
     forwarding: Semaphore,
 }

@@ -77,7 +77,7 @@ fn grade(report: Report) -> Grade {
 }
 
 impl Others {
-    /// Lets another member lead, if this one does.
+    /// Hands the leadership to another member. Does nothing unless this member leads.
     pub(crate) async fn hand_over(&self, reason: Reason) {
         let (member, node) = (&self.member, &self.member.server.node);
         let status = member.status();

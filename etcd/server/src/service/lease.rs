@@ -78,7 +78,7 @@ impl Lease {
         request: LeaseTimeToLiveRequest,
     ) -> Result<LeaseTimeToLiveResponse, Error> {
         let unknown = LeaseTimeToLiveResponse { id: request.id, ttl: -1, ..Default::default() };
-        // This member may not have applied the newest rights yet, or that the authentication is on.
+        // This member may not have applied the latest changes of users yet, including `auth enable`.
         // A leader applies them before it reads the keys. A follower catches up while it waits for the leader.
         let (member, led) = (&self.member, unconfirmed_term(&self.member));
         let mut answer = pin!(self.leader.time_to_live(request));

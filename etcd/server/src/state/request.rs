@@ -201,7 +201,7 @@ pub(super) fn is_slow_with(
             .is_ok_and(|size| size.has_range || size.parts > FAST_PARTS_MAX || checks_many()),
         tags::LEASE_REVOKE => revokes_many(),
         tags::ADD_USER | tags::CHANGE_PASSWORD => has_bytes(operation, PLAIN_PASSWORD),
-        // These check the rights of all watches.
+        // After these changes, the member checks the rights of all watches.
         tags::ENABLE
         | tags::DELETE_USER
         | tags::REVOKE_ROLE

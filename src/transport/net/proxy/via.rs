@@ -68,7 +68,7 @@ impl Via {
 
     /// Adds the proxy and a remedy to an error.
     fn explain(&self, error: &io::Error) -> io::Error {
-        // Keep only the kinds of a fault of TLS. With `ConnectionRefused`, a stopped proxy would look like a crashed peer.
+        // Only TLS errors keep their kind. With `ConnectionRefused`, a stopped proxy would look like a crashed peer.
         let kind = match error.kind() {
             kind @ (ErrorKind::InvalidData | ErrorKind::Unsupported) => kind,
             _ => ErrorKind::Other,

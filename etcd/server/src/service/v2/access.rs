@@ -26,7 +26,7 @@ pub(crate) struct Credentials<'a> {
     pub(crate) last_password: &'a LastPassword,
 }
 
-/// What a watcher needs of the users and roles, for as long as it runs.
+/// The permission that a watcher must keep for as long as it runs.
 pub(crate) struct WatchRight {
     /// The user of the password, or else the common name of the certificate. It is empty for a guest.
     name: Box<str>,
@@ -36,7 +36,7 @@ pub(crate) struct WatchRight {
 }
 
 impl WatchRight {
-    /// `is_verified` says that [`V2::may_access`] has accepted the credentials. Otherwise a password names nobody.
+    /// `is_verified` says that [`V2::may_access`] has accepted the credentials. Otherwise the password's user is ignored.
     pub(crate) fn new(
         credentials: Credentials<'_>,
         is_verified: bool,

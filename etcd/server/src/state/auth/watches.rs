@@ -10,7 +10,7 @@ use raftwire_mvcc::WatchStream;
 use raftwire_mvcc::messages::WatchCreateRequest;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-/// Deleting a user, adding one of the same name and granting a role take this many changes.
+/// Replacing a user takes at least three changes: delete the user, add it again, and grant it a role.
 const REPLACEMENT_CHANGES: u64 = 3;
 
 /// All streams of watches of a member.
@@ -51,7 +51,7 @@ impl OwnedStreams {
 
     /// Ends the watches that `auth` does not allow. Other threads must see `auth` already.
     ///
-    /// `skipped` has the users from before a snapshot, if `auth` comes from one.
+    /// If the member has just installed a snapshot, `skipped` holds the users and roles that it had before.
     pub(in crate::state) fn review(&self, auth: &Auth, skipped: Option<&Auth>) {
         let all = lock(&self.0).clone();
         for stream in all.iter().filter_map(Weak::upgrade) {
@@ -75,7 +75,8 @@ impl OwnedStreams {
 }
 
 impl OwnedStream {
-    /// Creates a watch, unless `check` fails. A change of users either precedes the check, or finds the watch.
+    /// Creates a watch, unless `check` fails.
+    /// The lock ensures that a concurrent change of users is seen by `check`, or reviews the new watch.
     pub(crate) fn create(
         &self,
         request: &WatchCreateRequest,
@@ -83,7 +84,7 @@ impl OwnedStream {
     ) -> Result<(), Error> {
         let mut owner = lock(&self.owner);
         let new = check()?;
-        // A token names nobody while the authentication is off. The older watches then keep their user.
+        // While the authentication is off, a token has no user. The stream then keeps its earlier owner.
         if matches!((&*owner, &new), (Owner::Anonymous, _) | (_, Owner::Token(_))) {
             *owner = new;
         }
@@ -108,7 +109,8 @@ pub(crate) fn cancel_reason(error: &Error) -> String {
     format!("rpc error: code = {:?} desc = {error}", error.code())
 }
 
-/// Returns whether a user was deleted. A snapshot does not show whether a user is new, or only the password.
+/// Returns whether a user was deleted.
+/// After a snapshot, a new password may mean that the user was deleted and added again. That counts as deleted.
 fn is_gone(name: &[u8], auth: &Auth, skipped: Option<&Auth>) -> bool {
     let Some(user) = auth.user(name) else { return true };
     skipped.is_some_and(|old| {

@@ -104,7 +104,7 @@ fn lose_rights(flags: &[&str]) {
     ];
     for (number, lose) in losses.into_iter().enumerate() {
         let name = format!("user{number}");
-        // The role of a user comes with three changes, and each needs a new signed token.
+        // Adding a user's role takes three changes. Each change invalidates the signed token.
         let password = super::PASSWORD.into();
         let user = AuthUserAddRequest { name: name.clone(), password, ..Default::default() };
         users.change("Auth/UserAdd", user);

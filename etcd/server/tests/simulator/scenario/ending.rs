@@ -49,7 +49,7 @@ pub(super) async fn run(cluster: &'static Cluster, clients: JoinSet<()>) {
     ensure!(LeaseEnds, left.is_empty(), "all leases have ended, but their keys {left:?} remain");
 
     await_health(cluster).await;
-    // A member outside of the last quorum stores the last entry within this time.
+    // A slow member may not have stored the last committed entry yet. This wait lets it do so.
     sleep(ms(100)).await;
     let survivor = cluster.any_host();
     let crashed = survivor.drive.disk().crashed_copy();

@@ -54,7 +54,7 @@ async fn burst(client: &mut Client, count: usize, bytes: usize) -> JoinHandle<us
     })
 }
 
-/// A member that is cut off does not hear its client leave. So the call stays open here, while the client goes on.
+/// A member that is cut off does not notice that its client has given up. The test keeps the old call open to simulate that.
 #[test]
 #[ignore = "it is slow without optimisation"]
 fn a_leader_that_was_cut_off_does_not_undo_newer_writes() {

@@ -63,7 +63,7 @@ fn a_leader_whose_connections_are_reset_renews_no_revoked_lease() {
 #[ignore = "it is slow without optimisation"]
 fn a_key_lives_as_promised_although_the_leader_has_longer_timeouts() {
     run_seeds(6, |case| {
-        // In some runs, a follower does not tell its timeout.
+        // In some runs, one follower acts like etcd, and does not report its election timeout.
         let plan = Plan { etcd_host: (case.seed % 3 == 2).then_some(3), ..Plan::quiet(3) };
         with_cluster(plan, async |cluster| {
             let leader = cluster.hosts()[0];
