@@ -17,7 +17,7 @@ pub(super) struct Case<'a> {
 /// Returns what the cause costs in the figure of a case, if the exception applies.
 type Cost = fn(&Case<'_>) -> Option<f64>;
 
-const EXCEPTIONS: [(&str, Cost); 9] = [
+const EXCEPTIONS: [(&str, Cost); 10] = [
     ("handshakes", handshakes),
     ("redials", redials),
     ("larger log", larger_log),
@@ -25,6 +25,7 @@ const EXCEPTIONS: [(&str, Cost); 9] = [
     ("purged log", purged_log),
     ("open connection", open_connection),
     ("quick election", quick_election),
+    ("deposed leader", deposed_leader),
     ("no queue", no_queue),
     ("leader's log", leaders_log),
 ];
@@ -154,6 +155,17 @@ fn quick_election(case: &Case<'_>) -> Option<f64> {
     let both_elect = case.ours.iter().chain(case.theirs).all(|it| it.elections > 0);
     (applies && both_elect && matches!(case.figure.name, "failed writes" | "failed beside"))
         .then(|| f64::from(writes.sum::<u32>()))
+}
+
+/// A leader of openraft loses its term while a sync hangs. It then sends its new entries to each follower, which refuses them.
+/// On tonic a large write often reaches its log only behind a small one, whose refusal already ends the term.
+fn deposed_leader(case: &Case<'_>) -> Option<f64> {
+    let has_stall =
+        case.scene.events.iter().any(|it| matches!(it, Event::Burst { stall_ms: 1.., .. }));
+    let both_elect = case.ours.iter().chain(case.theirs).all(|it| it.elections > 0);
+    let applies = case.scene.raft != Raft::RaftRs && has_stall && both_elect;
+    let lost = mean(case.ours, |it| it.failed_large_bytes);
+    (applies && case.figure.name == "bytes").then(|| lost * (case.scene.nodes - 1) as f64)
 }
 
 /// With slow name lookups, tonic keeps proposals in its queue until it has connected, and then delivers them late.

@@ -116,6 +116,8 @@ impl World {
             Event::LargeAnswers { at, count, bytes } => self.large_answers(at, count, bytes)?,
             Event::SlowDisk { who, sync_ms, ms } => {
                 let (ip, usual_ms) = (self.ips[&self.find(who)], self.sync_ms);
+                // With the same time in each run, the syncs could keep in step with the writes, and favour one network.
+                let sync_ms = sync_ms * self.lengths.u64(90..=110) / 100;
                 self.during(ms, |net, is_on| {
                     net.host(ip).sync_ms = if is_on { sync_ms } else { usual_ms }
                 });
