@@ -7,6 +7,8 @@ mod grpc;
 mod member;
 mod ports;
 mod replace;
+mod runner;
+mod scenes;
 mod streams;
 mod svg;
 
@@ -48,6 +50,7 @@ enum Command {
     Tap(streams::TapArgs),
     Cluster(cluster::Args),
     Replace(replace::Args),
+    Scenes(scenes::Args),
     /// One member of a cluster, started by `cluster`, `replace` and `bench client`
     #[command(hide = true, disable_help_flag = true)]
     Member {
@@ -71,6 +74,7 @@ fn main() -> ExitCode {
         Command::Tap(args) => streams::tap(args),
         Command::Cluster(args) => cluster::run(&args),
         Command::Replace(args) => replace::run(&args),
+        Command::Scenes(args) => scenes::run(&args),
         Command::Member { flags } => member::run(flags),
     }
 }

@@ -2,7 +2,12 @@
 //!
 //! A plot has its own background. So it is legible on any page, whichever colours the reader prefers.
 
+use std::fs::{self, OpenOptions};
+use std::path::{Path, PathBuf};
+
 use crate::bench::report::escape;
+use crate::member::log::quoted;
+use crate::runner::error::RunError;
 
 const FAILED_COLOUR: &str = "#e5484d";
 
@@ -67,5 +72,44 @@ impl Svg {
              height=\"{height}\" font-size=\"12\" role=\"img\">\n<title>{title}</title>\n<style>{STYLE}</style>\n{}\n</svg>\n",
             elements.join("\n")
         )
+    }
+}
+
+/// The file for the plot. A run that fails leaves an old plot as it is, and no empty file.
+pub(crate) struct PlotFile {
+    path: PathBuf,
+    /// The flag that names the file.
+    flag: &'static str,
+    is_placeholder: bool,
+}
+
+impl PlotFile {
+    /// Checks that the file can be written, so that no run is in vain.
+    pub(crate) fn reserve(path: &Path, flag: &'static str) -> Result<Self, RunError> {
+        let is_placeholder = path.symlink_metadata().is_err();
+        let opened = OpenOptions::new().write(true).create(true).truncate(false).open(path);
+        opened.map_err(|error| Self::failed(path, flag, &error))?;
+        Ok(Self { path: path.to_owned(), flag, is_placeholder })
+    }
+
+    pub(crate) fn write(mut self, plot: &str) -> Result<(), RunError> {
+        fs::write(&self.path, plot).map_err(|error| Self::failed(&self.path, self.flag, &error))?;
+        self.is_placeholder = false;
+        Ok(())
+    }
+
+    fn failed(path: &Path, flag: &str, error: &std::io::Error) -> RunError {
+        let path = quoted(path);
+        RunError::Setup(format!(
+            "cannot write the plot to {path}: {error}; name another file with {flag}"
+        ))
+    }
+}
+
+impl Drop for PlotFile {
+    fn drop(&mut self) {
+        if self.is_placeholder {
+            let _ = fs::remove_file(&self.path);
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! TCP relays between the members of a cluster.
+//! TCP relays between the members of a cluster, and network namespaces for them.
 //!
 //! Benchmarks use the relays to simulate a slow network. Tests use them to pause or close connections.
 //!
@@ -10,6 +10,8 @@
 #![allow(clippy::missing_errors_doc, reason = "each error is one of the operating system")]
 
 mod line;
+#[cfg(target_os = "linux")]
+pub mod namespace;
 #[cfg(test)]
 mod tests;
 mod timer;

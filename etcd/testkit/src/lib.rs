@@ -16,7 +16,6 @@
 //! | `port` | reserves a port for a member that starts later | `net` |
 //! | `proxy` | a TCP proxy that splits, joins and drops bytes | `net` |
 //! | `until` | waits for a condition | `net` |
-//! | `namespace` | a network namespace for a member | `namespace` |
 //! | `group` | a raft group in one thread | `raft` |
 //! | `raft_script` | reads the test scripts of Go's raft | `raft` |
 //!
@@ -47,8 +46,6 @@ pub mod lan;
 pub mod linearize;
 #[cfg(feature = "net")]
 pub mod links;
-#[cfg(feature = "namespace")]
-pub mod namespace;
 #[cfg(feature = "net")]
 mod poll;
 #[cfg(feature = "net")]

@@ -1,7 +1,7 @@
 //! Quotes the log of a member, and other texts that another program has written.
 
 use std::fs::File;
-use std::io::{Read, Seek, SeekFrom};
+use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 /// An error quotes so many lines from so many bytes at the end of a log.
@@ -13,6 +13,10 @@ const QUOTED_CHARS_MAX: usize = 400;
 /// Returns the file for the standard error of a member.
 pub(crate) fn path(folder: &Path, number: u64) -> PathBuf {
     folder.join(format!("member-{number}.log"))
+}
+
+pub(crate) fn append_to(path: &Path) -> io::Result<File> {
+    File::options().create(true).append(true).open(path)
 }
 
 /// Returns the last lines of a log, each indented on a new line. An empty log has none.

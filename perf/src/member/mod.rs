@@ -1,4 +1,4 @@
-//! Starts, watches and stops the members of `cluster`, `replace` and `bench`. Each is a process.
+//! Starts, watches and stops the members of `cluster`, `replace`, `scenes` and `bench`. Each is a process.
 
 mod built_in;
 mod flags;
@@ -14,7 +14,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
-use std::process::ExitStatus;
+use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
 use raftwire::transport::PeerUrl;
@@ -36,19 +36,21 @@ pub(crate) const COMMAND: &str = "member";
 #[derive(Debug)]
 pub(crate) struct Member {
     pub(crate) number: u64,
-    id: u64,
+    pub(crate) id: Cell<u64>,
     pub(crate) addresses: Addresses,
     /// How this command reaches the member.
     pub(crate) target: Target,
-    /// Whether a member of raftwire starts with compression between peers.
-    pub(crate) compresses: bool,
-    /// Whether a member of raftwire starts with early commits.
-    pub(crate) commits_early: bool,
-    flags: Vec<String>,
+    pub(crate) flags: Vec<String>,
+    /// Further variables of its environment.
+    pub(crate) variables: Vec<(&'static str, &'static str)>,
+    /// The words of a command that runs the program, such as `nsenter`.
+    pub(crate) wrapper: Vec<String>,
+    /// This file gets the whole logs of all its processes. Without it, a log has only the errors of the last process.
+    pub(crate) whole_log: Option<PathBuf>,
     /// The working directory. It contains the data directory.
     folder: PathBuf,
     /// The program that runs, or that ran last.
-    kind: Cell<Kind>,
+    program: RefCell<Option<Program>>,
     process: RefCell<Option<Process>>,
     is_stopping: Cell<bool>,
     /// The processor time of earlier processes.
@@ -78,10 +80,20 @@ impl Member {
     ) -> io::Result<Vec<Self>> {
         let own = Addresses::find(count)?;
         let addresses = own.iter().map(|at| Ok(Addresses { peer: relay(at.peer)?, ..*at }));
-        let addresses = addresses.collect::<io::Result<Vec<_>>>()?;
+        Self::founders_at(&addresses.collect::<io::Result<Vec<_>>>()?, &own, folder, scheme, more)
+    }
+
+    /// Returns founders that advertise `addresses`, and listen for their peers at those of `own`.
+    pub(crate) fn founders_at(
+        addresses: &[Addresses],
+        own: &[Addresses],
+        folder: &Path,
+        scheme: &str,
+        more: &[String],
+    ) -> io::Result<Vec<Self>> {
         // The token makes the ids unique, so that no other member can be mistaken for one of these.
         let token = format!("measured-{:x}", fastrand::u64(..));
-        let mut flags = founder_flags(&addresses, [scheme; 2], &token, Self::data_dir);
+        let mut flags = founder_flags(addresses, [scheme; 2], &token, Self::data_dir);
         for (flags, own) in flags.iter_mut().zip(own) {
             flags.retain(|flag| !flag.starts_with("--listen-peer-urls="));
             flags.push(format!("--listen-peer-urls={scheme}://{}", own.peer));
@@ -91,7 +103,7 @@ impl Member {
                 format!("{scheme}://{}", at.peer).parse().map_err(io::Error::other)?;
             Ok(Self::new(number, member_id(&[url], &token).0, at, [&flags, more].concat(), folder))
         };
-        (1..).zip(addresses).zip(flags).map(founder).collect()
+        (1..).zip(addresses.iter().copied()).zip(flags).map(founder).collect()
     }
 
     pub(crate) fn new(
@@ -103,14 +115,15 @@ impl Member {
     ) -> Self {
         Self {
             number,
-            id,
+            id: Cell::new(id),
             addresses,
             flags,
             target: addresses.clients.into(),
-            compresses: false,
-            commits_early: false,
+            variables: Vec::new(),
+            wrapper: Vec::new(),
+            whole_log: None,
             folder: folder.to_owned(),
-            kind: Cell::new(Kind::Etcd),
+            program: RefCell::new(None),
             process: RefCell::new(None),
             is_stopping: Cell::new(false),
             cpu_before: Cell::default(),
@@ -122,8 +135,23 @@ impl Member {
         format!("member-{number}").into()
     }
 
+    /// Returns the whole path of the data directory.
+    pub(crate) fn data_path(&self) -> PathBuf {
+        self.folder.join(Self::data_dir(self.number))
+    }
+
     pub(crate) fn kind(&self) -> Kind {
-        self.kind.get()
+        self.program.borrow().as_ref().map_or(Kind::Etcd, |program| program.kind)
+    }
+
+    /// Returns a command that runs in the member's wrapper.
+    pub(crate) fn command(&self, program: &Path) -> Command {
+        let Some((wrapper, words)) = self.wrapper.split_first() else {
+            return process::command(program);
+        };
+        let mut command = process::command(Path::new(wrapper));
+        command.args(words).arg(program);
+        command
     }
 
     /// Returns the processor time of all programs that have run as this member.
@@ -135,20 +163,33 @@ impl Member {
     /// Starts a program as this member, and returns the id of its process.
     pub(crate) fn start(&self, program: &Program) -> io::Result<u32> {
         let failed = |path, error| io::Error::other(format!("{}: {error}", log::quoted(path)));
-        let path = log::path(&self.folder, self.number);
-        let log = File::create(&path).map_err(|error| failed(&path, error))?;
-        let mut command = process::command(&program.path);
-        command.args(program.subcommand).args(&self.flags).arg("--log-level=error");
-        command.envs(self.compresses.then_some(("RAFTWIRE_PEER_COMPRESSION", "true")));
-        command.envs(self.commits_early.then_some(("RAFTWIRE_EARLY_COMMIT", "auto")));
+        let (path, mut command) = (self.log_path(), self.command(&program.path));
+        command.args(program.subcommand).args(&self.flags).envs(self.variables.iter().copied());
+        let log = if self.whole_log.is_some() {
+            log::append_to(&path)
+        } else {
+            command.arg("--log-level=error");
+            File::create(&path)
+        };
+        let log = log.map_err(|error| failed(&path, error))?;
         let process = Process::start_member(command.current_dir(&self.folder), log);
         let process = process.map_err(|error| failed(&program.path, error))?;
         let id = process.id();
         self.cpu_before.set(self.cpu());
         self.process.replace(Some(process));
-        self.kind.set(program.kind);
+        self.program.replace(Some(program.clone()));
         self.is_stopping.set(false);
         Ok(id)
+    }
+
+    /// Starts the program that ran last.
+    pub(crate) fn start_again(&self) -> io::Result<u32> {
+        let program = self.program.borrow().clone();
+        self.start(&program.ok_or_else(|| io::Error::other("the member has never run"))?)
+    }
+
+    fn log_path(&self) -> PathBuf {
+        self.whole_log.clone().unwrap_or_else(|| log::path(&self.folder, self.number))
     }
 
     /// Sends SIGKILL, and waits for the end of the process.
@@ -162,11 +203,16 @@ impl Member {
         self.process.borrow().as_ref().map(act)
     }
 
+    /// Returns the id of the process, if it runs.
+    pub(crate) fn process_id(&self) -> Option<u32> {
+        self.exit_status().is_none().then(|| self.with_process(Process::id)).flatten()
+    }
+
     /// Stops the member with SIGTERM, as a service manager does.
     pub(crate) async fn stop(&self) -> Result<(), String> {
         self.expect_alive()?;
         self.is_stopping.set(true);
-        self.process.borrow().iter().for_each(|process| process.signal(Signal::TERM));
+        self.with_process(|process| process.signal(Signal::TERM));
         let ended = async || self.exit_status().ok_or_else(|| "it still runs".to_owned());
         let status = patiently(&format!("member {} does not stop", self.number), ended).await?;
         // etcd ends by sending itself the signal again.
@@ -192,7 +238,7 @@ impl Member {
 
     /// Returns an error that ends with the member's log.
     fn failed(&self, what: &str) -> String {
-        let log = log::tail(&log::path(&self.folder, self.number));
+        let log = log::tail(&self.log_path());
         let log = if log.is_empty() { "is empty".to_owned() } else { format!("says:{log}") };
         format!("member {} ({}) {what}. Its log {log}", self.number, self.kind())
     }
@@ -202,7 +248,7 @@ impl Member {
     /// Fails if another member has taken the port, so that no request goes to another cluster.
     pub(crate) async fn connect(&self) -> Result<(Channel, StatusResponse), String> {
         let (channel, status) = wait::status(self.target.clone()).await?;
-        if status.header.is_none_or(|header| header.member_id != self.id) {
+        if status.header.is_none_or(|header| header.member_id != self.id.get()) {
             return Err(format!("another member answers at {}", self.target.address));
         }
         Ok((channel, status))

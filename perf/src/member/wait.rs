@@ -43,16 +43,26 @@ pub(crate) async fn patiently<T>(
     failure: &str,
     attempt: impl AsyncFn() -> Result<T, String>,
 ) -> Result<T, String> {
-    let (deadline, mut reason) = (Instant::now() + PATIENCE, "no answer".to_owned());
+    let done = repeat(PATIENCE, PAUSE, attempt).await;
+    done.map_err(|reason| format!("{failure} after {PATIENCE:?}: {reason}"))
+}
+
+/// Repeats `attempt` with pauses until it succeeds. Returns its last error when the time is up.
+pub(crate) async fn repeat<T>(
+    time: Duration,
+    pause: Duration,
+    attempt: impl AsyncFn() -> Result<T, String>,
+) -> Result<T, String> {
+    let (deadline, mut reason) = (Instant::now() + time, "no answer".to_owned());
     while Instant::now() < deadline {
         match tokio::time::timeout_at(deadline.into(), attempt()).await {
             Ok(Ok(done)) => return Ok(done),
             Ok(Err(error)) => reason = printable(&error),
             Err(_) => break,
         }
-        sleep(PAUSE).await;
+        sleep(pause).await;
     }
-    Err(format!("{failure} after {PATIENCE:?}: {reason}"))
+    Err(reason)
 }
 
 /// The member that leads, as an index, and its term.
@@ -74,13 +84,14 @@ pub(crate) async fn agreed(members: &[Member]) -> Result<(Leadership, Vec<Channe
         all.iter().map(|(_, status)| (status.leader, status.raft_term)).collect();
     views.dedup();
     let [(id, term)] = views[..] else { return Err("they name different leaders".to_owned()) };
-    let leader = members.iter().position(|member| member.id == id).ok_or("none of them leads")?;
+    let leader =
+        members.iter().position(|member| member.id.get() == id).ok_or("none of them leads")?;
     Ok((Leadership { leader, term }, all.into_iter().map(|(channel, _)| channel).collect()))
 }
 
 /// Moves the leadership to a member, as `etcdctl move-leader` does.
 pub(crate) async fn make_leader(members: &[Member], wanted: usize) -> Result<(), String> {
-    let request = MoveLeaderRequest { target_id: members[wanted].id };
+    let request = MoveLeaderRequest { target_id: members[wanted].id.get() };
     let attempt = async || {
         let (Leadership { leader, .. }, channels) = agreed(members).await?;
         if leader == wanted {

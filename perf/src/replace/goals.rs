@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::screen::milliseconds;
-use super::timeline::{Figures, MEMBERS, Stage, Timeline};
 use crate::member::Kind;
+use crate::runner::timeline::{Figures, MEMBERS, Stage, Timeline};
 
 /// How many members run raftwire, and which program leads.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -122,8 +122,8 @@ fn mixture_of(stage: &Stage) -> Option<Mixture> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::timeline::Put;
     use super::*;
+    use crate::runner::timeline::Put;
     use Kind::{Etcd, Raftwire};
     use std::time::Duration;
 

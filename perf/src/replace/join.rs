@@ -21,8 +21,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use super::QUOTA;
-use super::error::ReplaceError;
 use super::goals::verdict;
 use super::programs::Programs;
 use super::screen::Screen;
@@ -32,6 +30,8 @@ use crate::bench::scratch::Scratch;
 use crate::member::log::printable;
 use crate::member::wait::{PATIENCE, PAUSE, leadership, patiently, while_alive};
 use crate::member::{Addresses, Member, Program, founder_flags};
+use crate::runner::QUOTA;
+use crate::runner::error::RunError;
 
 /// The goals for the time and for the processor time, relative to etcd's.
 const GOALS: [(&str, f64); 2] = [("time until it serves", 1.0), ("CPU time", 0.5)];
@@ -75,7 +75,7 @@ pub(super) async fn measure(
     options: &Options,
     programs: &Programs,
     folder: &Path,
-) -> Result<bool, ReplaceError> {
+) -> Result<bool, RunError> {
     // The leader's log and database, and the database of the new member.
     expect_room_for_data(folder, 2, 3 * (u64::from(options.mib) << 20))?;
     let scratch = Scratch::inside(folder)?;
@@ -113,7 +113,7 @@ pub(super) async fn measure(
                 figures[at].push([time, cpu]);
             }
         }
-        Ok::<_, ReplaceError>(figures)
+        Ok::<_, RunError>(figures)
     };
     let mut figures = while_alive(&founders, rounds).await?;
 
@@ -188,7 +188,7 @@ async fn join(
     keys: i64,
     time_max: Duration,
     scratch: &Scratch,
-) -> Result<[f64; 2], ReplaceError> {
+) -> Result<[f64; 2], RunError> {
     let addresses = Addresses::find(1)?[0];
     let request = MemberAddRequest {
         peer_urls: vec![format!("http://{}", addresses.peer)],
@@ -229,10 +229,7 @@ async fn join(
         })
         .await?;
         if found != keys {
-            return Err(ReplaceError::Check(format!(
-                "{} has {found} of {keys} keys",
-                program.kind
-            )));
+            return Err(RunError::Check(format!("{} has {found} of {keys} keys", program.kind)));
         }
         expect_snapshot(leader, id).await?;
         Ok([time, cpu].map(|time| time.as_secs_f64()))
@@ -260,7 +257,7 @@ async fn count(member: &Member, key: &'static str, range_end: &'static str) -> R
 }
 
 /// Fails unless the leader's metrics say that it has sent a snapshot to the member.
-async fn expect_snapshot(leader: &Member, id: u64) -> Result<(), ReplaceError> {
+async fn expect_snapshot(leader: &Member, id: u64) -> Result<(), RunError> {
     let read = async {
         let (mut socket, mut metrics) =
             (TcpStream::connect(leader.addresses.clients).await?, String::new());
@@ -274,5 +271,5 @@ async fn expect_snapshot(leader: &Member, id: u64) -> Result<(), ReplaceError> {
     if metrics.contains(&format!("etcd_network_snapshot_send_success{{To=\"{id:x}\"}}")) {
         return Ok(());
     }
-    Err(ReplaceError::Check("the member has joined without a snapshot".to_owned()))
+    Err(RunError::Check("the member has joined without a snapshot".to_owned()))
 }

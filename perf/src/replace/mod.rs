@@ -1,31 +1,22 @@
 //! `raftwire replace`: replaces the members of a real etcd cluster under load, and puts etcd back.
 //!
-//! One thread runs the steps, the clients and the screen. Each member is a process. `bench failover` uses the
-//! clients and the checks too.
+//! The [runner](crate::runner) causes the steps, and has the clients and the checks.
 //!
 //! | file | content |
 //! |---|---|
-//! | `error.rs` | the errors, and their exit status |
 //! | `programs.rs` | finds etcd and raftwire |
-//! | `timeline.rs` | all that is measured |
-//! | `load.rs` | the clients |
-//! | `check.rs` | checks the writes and the hashes |
 //! | `screen.rs` | prints the figures while they are measured |
-//! | `steps.rs` | the order of the replacements |
+//! | `steps.rs` | the list of events, and the measurement after each |
 //! | `goals.rs` | compares the figures with the goals |
 //! | `plot.rs` | the plot |
 //! | `join.rs` | `replace join`: a new member receives a snapshot |
 
-pub(crate) mod check;
-pub(crate) mod error;
 mod goals;
 mod join;
-pub(crate) mod load;
-pub(crate) mod plot;
+mod plot;
 mod programs;
 mod screen;
 mod steps;
-pub(crate) mod timeline;
 
 use std::cell::RefCell;
 use std::path::{Path, PathBuf};
@@ -39,19 +30,17 @@ use crate::bench::medium::folder_on_disk;
 use crate::bench::report::USED_BY_OTHERS_MAX;
 use crate::bench::room::expect_room_for_data;
 use crate::bench::scratch::{self, Scratch};
+use crate::member::Member;
 use crate::member::log::quoted;
-use crate::member::wait::{make_leader, while_alive};
-use crate::member::{Member, Program};
-use error::ReplaceError;
-use load::Load;
-use plot::PlotFile;
+use crate::member::wait::while_alive;
+use crate::runner::error::RunError;
+use crate::runner::load::{self, Load};
+use crate::runner::timeline::{MEMBERS, Timeline};
+use crate::runner::{Runner, check};
+use crate::svg::PlotFile;
 use programs::Programs;
 use screen::Screen;
 use steps::Steps;
-use timeline::{MEMBERS, Timeline};
-
-/// No run reaches this quota.
-const QUOTA: &str = "--quota-backend-bytes=68719476736";
 
 /// Replaces the members of an etcd cluster with raftwire under load, and puts etcd back
 ///
@@ -121,13 +110,13 @@ pub(crate) fn run(args: &Args) -> ExitCode {
             }
         };
         tokio::select! {
-            status = interruption => Err(ReplaceError::Interrupted(status)),
+            status = interruption => Err(RunError::Interrupted(status)),
             are_goals_met = work => are_goals_met,
         }
     };
     let before = ProcessorTime::now();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    match runtime.map_err(ReplaceError::from).and_then(|runtime| runtime.block_on(work)) {
+    match runtime.map_err(RunError::from).and_then(|runtime| runtime.block_on(work)) {
         Ok(are_goals_met) => {
             // The members have ended, so their time counts as that of this command.
             let others = ProcessorTime::now().used_by_others_since(before);
@@ -146,19 +135,8 @@ pub(crate) fn run(args: &Args) -> ExitCode {
     }
 }
 
-/// Starts a new cluster, and waits until its first member leads.
-pub(crate) async fn found(
-    program: &Program,
-    scratch: &Scratch,
-) -> Result<Vec<Member>, ReplaceError> {
-    let members = Member::founders(MEMBERS as u64, scratch.path(), "http", &[QUOTA.into()])?;
-    members.iter().try_for_each(|member| member.start(program).map(drop))?;
-    while_alive(&members, make_leader(&members, 0)).await?;
-    Ok(members)
-}
-
 /// Replaces all members there and back. Returns whether all figures meet their goals.
-async fn replace(args: &Args, programs: &Programs, folder: &Path) -> Result<bool, ReplaceError> {
+async fn replace(args: &Args, programs: &Programs, folder: &Path) -> Result<bool, RunError> {
     let plot_file = PlotFile::reserve(&args.out, "--out")?;
     let puts = u64::from(args.rate * args.seconds) * steps::COUNT;
     let data_bytes = puts * load::STORED_BYTES * MEMBERS as u64;
@@ -173,27 +151,29 @@ async fn replace(args: &Args, programs: &Programs, folder: &Path) -> Result<bool
     screen.introduce(programs, &scratch);
     screen.say(&format!("{load}\n{}", about[1]));
 
-    let members = found(&programs.etcd, &scratch).await?;
+    let mut runner = Runner::found(&programs.etcd, &programs.raftwire, &scratch).await?;
+    runner.etcd = Some(&programs.etcd);
+    let members = &runner.members;
     let timeline = RefCell::new(Timeline::new(load.clients()));
     let phase = Duration::from_secs(args.seconds.into());
-    let steps = Steps { members: &members, programs, timeline: &timeline, screen: &screen, phase };
+    let steps = Steps { runner: &runner, timeline: &timeline, screen: &screen, phase };
     let measure = async {
         let steps = async {
             steps.run().await?;
             load.stop();
-            Ok::<_, ReplaceError>(())
+            Ok::<_, RunError>(())
         };
-        let clients = async { Ok(load.run(&members, &timeline).await?) };
+        let clients = async { Ok(load.run(members, &timeline).await?) };
         tokio::select! {
             done = async { tokio::try_join!(steps, clients) } => done,
-            never = screen.follow(&members, &timeline) => match never {},
+            never = screen.follow(members, &timeline) => match never {},
         }
     };
-    while_alive(&members, measure).await?;
+    while_alive(members, measure).await?;
     screen.clear();
 
     let timeline = timeline.into_inner();
-    let checked = while_alive(&members, check::all(&members, &timeline, &screen)).await;
+    let checked = while_alive(members, check_all(members, &timeline, &screen)).await;
     let (goals, are_goals_met) = goals::report(&timeline);
     screen.say(&goals);
     let written = plot_file.write(&plot::draw(&timeline, &about));
@@ -201,4 +181,23 @@ async fn replace(args: &Args, programs: &Programs, folder: &Path) -> Result<bool
         screen.say(&format!("\nWritten: {}", quoted(&args.out)));
     }
     checked.and(written).map(|()| are_goals_met)
+}
+
+/// Checks the writes and the hashes after the load has ended.
+async fn check_all(
+    members: &[Member],
+    timeline: &Timeline,
+    screen: &Screen,
+) -> Result<(), RunError> {
+    screen.say("\nCHECKS");
+    let acknowledged = timeline.puts.iter().filter(|put| put.outcome.is_ok()).count();
+    for member in members {
+        check::writes(member, timeline).await?;
+        let number = member.number;
+        screen.say(&format!("member {number} has all {acknowledged} acknowledged writes"));
+    }
+    let revision = timeline.last_revision();
+    let hash = check::hashes(members, revision).await?;
+    screen.say(&format!("all members have the hash {hash} at revision {revision}"));
+    Ok(())
 }

@@ -1,13 +1,9 @@
 //! The plot of a run over time, as SVG.
 
-use std::fs::{self, OpenOptions};
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::error::ReplaceError;
-use super::timeline::{MEMBERS, Sample, Timeline};
 use crate::member::Kind;
-use crate::member::log::quoted;
+use crate::runner::timeline::{MEMBERS, Sample, Timeline};
 use crate::svg::{Span, Svg};
 
 const WIDTH: f64 = 900.0;
@@ -23,45 +19,6 @@ const BOTTOM: f64 = 634.0;
 
 /// People who confuse red and green can tell these colours apart.
 const COLOURS: [&str; MEMBERS] = ["#2f81f7", "#d98a00", "#b765c9"];
-
-/// The file for the plot. A run that fails leaves an old plot as it is, and no empty file.
-pub(crate) struct PlotFile {
-    path: PathBuf,
-    /// The flag that names the file.
-    flag: &'static str,
-    is_placeholder: bool,
-}
-
-impl PlotFile {
-    /// Checks that the file can be written, so that no run is in vain.
-    pub(crate) fn reserve(path: &Path, flag: &'static str) -> Result<Self, ReplaceError> {
-        let is_placeholder = path.symlink_metadata().is_err();
-        let opened = OpenOptions::new().write(true).create(true).truncate(false).open(path);
-        opened.map_err(|error| Self::failed(path, flag, &error))?;
-        Ok(Self { path: path.to_owned(), flag, is_placeholder })
-    }
-
-    pub(crate) fn write(mut self, plot: &str) -> Result<(), ReplaceError> {
-        fs::write(&self.path, plot).map_err(|error| Self::failed(&self.path, self.flag, &error))?;
-        self.is_placeholder = false;
-        Ok(())
-    }
-
-    fn failed(path: &Path, flag: &str, error: &std::io::Error) -> ReplaceError {
-        let path = quoted(path);
-        ReplaceError::Setup(format!(
-            "cannot write the plot to {path}: {error}; name another file with {flag}"
-        ))
-    }
-}
-
-impl Drop for PlotFile {
-    fn drop(&mut self) {
-        if self.is_placeholder {
-            let _ = fs::remove_file(&self.path);
-        }
-    }
-}
 
 /// Returns the plot. `about` has the two lines that describe the run.
 pub(super) fn draw(timeline: &Timeline, about: &[String; 2]) -> String {

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, access};
 
-use super::error::ReplaceError;
 use crate::member::{COMMAND, Kind, Program};
+use crate::runner::error::RunError;
 
 const HOW_TO_GET_ETCD: &str = "Name the program etcd, 3.4 to 3.7, with --etcd PATH, or put it on \
     the PATH.\nTo get it, unpack a release from https://github.com/etcd-io/etcd/releases, or run \
@@ -21,15 +21,15 @@ impl Programs {
     pub(super) async fn find(
         etcd: Option<&Path>,
         raftwire: Option<&Path>,
-    ) -> Result<Self, ReplaceError> {
+    ) -> Result<Self, RunError> {
         let etcd = match etcd.map(Path::to_owned).or_else(etcd_on_path) {
             Some(path) => Program::at(&path, Kind::Etcd).await,
             None => Err("there is no etcd on the PATH".to_owned()),
         };
-        let etcd = etcd.map_err(|why| ReplaceError::Setup(format!("{why}\n{HOW_TO_GET_ETCD}")))?;
+        let etcd = etcd.map_err(|why| RunError::Setup(format!("{why}\n{HOW_TO_GET_ETCD}")))?;
         let raftwire = match raftwire {
             Some(path) => Program::at(path, Kind::Raftwire).await.map_err(|why| {
-                ReplaceError::Setup(format!("{why}\n--raftwire needs the program raftwire-etcd."))
+                RunError::Setup(format!("{why}\n--raftwire needs the program raftwire-etcd."))
             })?,
             None => Program {
                 kind: Kind::Raftwire,

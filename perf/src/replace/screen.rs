@@ -12,12 +12,12 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use tokio::time::sleep;
 
-use super::error::ReplaceError;
 use super::programs::Programs;
-use super::timeline::{Figures, MEMBERS, Sample, Timeline};
 use crate::bench::scratch::Scratch;
 use crate::member::Member;
 use crate::member::log::quoted;
+use crate::runner::error::RunError;
+use crate::runner::timeline::{Figures, MEMBERS, Sample, Timeline};
 
 const SAMPLE_TIME: Duration = Duration::from_millis(500);
 
@@ -123,6 +123,6 @@ pub(super) fn milliseconds(ms: Option<f64>) -> String {
     ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms:.2}"))
 }
 
-pub(super) fn complain(error: &ReplaceError) {
+pub(super) fn complain(error: &RunError) {
     let _ = writeln!(io::stderr(), "raftwire replace: {error}");
 }

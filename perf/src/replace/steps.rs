@@ -9,27 +9,24 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::check;
-use super::error::ReplaceError;
-use super::programs::Programs;
 use super::screen::{Screen, milliseconds};
-use super::timeline::{Figures, MEMBERS, Stage, Timeline};
-use crate::member::wait::{Leadership, leadership, make_leader, patiently};
-use crate::member::{Kind, Member, Program};
+use crate::member::wait::{Leadership, leadership, patiently};
+use crate::runner::error::RunError;
+use crate::runner::event::Kind::{self, Lead};
+use crate::runner::timeline::{Figures, MEMBERS, Stage, Timeline};
+use crate::runner::{Runner, check};
 
 /// The number of steps.
 pub(super) const COUNT: u64 = 8;
 
-#[derive(Clone, Copy)]
-enum Step<'a> {
-    Begin,
-    Lead(usize),
-    Replace(usize, &'a Program),
-}
+const TO_RAFTWIRE: Kind = Kind::Replace { members: 1, with_etcd: false };
+const TO_ETCD: Kind = Kind::Replace { members: 1, with_etcd: true };
+
+/// An event, and the index of its member. The first step has none.
+type Step = Option<(usize, Kind)>;
 
 pub(super) struct Steps<'a> {
-    pub(super) members: &'a [Member],
-    pub(super) programs: &'a Programs,
+    pub(super) runner: &'a Runner<'a>,
     pub(super) timeline: &'a RefCell<Timeline>,
     pub(super) screen: &'a Screen,
     /// How long to measure after each step.
@@ -38,42 +35,30 @@ pub(super) struct Steps<'a> {
 
 impl Steps<'_> {
     /// Takes all steps. The first member leads at the beginning.
-    pub(super) async fn run(&self) -> Result<(), ReplaceError> {
-        let Programs { etcd, raftwire } = self.programs;
-        let mut now = leadership(self.members).await?;
-        for step in [
-            Step::Begin,
-            Step::Replace(0, raftwire),
-            Step::Lead(0),
-            Step::Replace(1, raftwire),
-            Step::Replace(2, raftwire),
-            Step::Replace(0, etcd),
-        ] {
-            now = self.take(step, now).await?;
+    pub(super) async fn run(&self) -> Result<(), RunError> {
+        let mut now = self.take(None, leadership(&self.runner.members).await?).await?;
+        for step in [(0, TO_RAFTWIRE), (0, Lead), (1, TO_RAFTWIRE), (2, TO_RAFTWIRE), (0, TO_ETCD)]
+        {
+            now = self.take(Some(step), now).await?;
         }
         // The leader is last, so that raftwire leads two etcds again.
         for member in if now.leader == 1 { [2, 1] } else { [1, 2] } {
-            now = self.take(Step::Replace(member, etcd), now).await?;
+            now = self.take(Some((member, TO_ETCD)), now).await?;
         }
         Ok(())
     }
 
     /// Takes a step, measures the phase after it, and compares the hashes.
-    async fn take(&self, step: Step<'_>, before: Leadership) -> Result<Leadership, ReplaceError> {
-        let Self { members, timeline, screen, .. } = *self;
+    async fn take(&self, step: Step, before: Leadership) -> Result<Leadership, RunError> {
+        let Self { runner, timeline, screen, .. } = *self;
+        let members = &runner.members;
         let (title, count) = (title_of(step, before), timeline.borrow().stages.len());
         screen.say(&format!("\nstep {} of {COUNT}: {title}", count + 1));
         let began = if count == 0 { Duration::ZERO } else { timeline.borrow().now() };
-        let mut replaced = None;
-        match step {
-            Step::Begin => {}
-            Step::Lead(member) => make_leader(members, member).await?,
-            Step::Replace(member, program) => {
-                timeline.borrow_mut().leader.take_if(|leader| *leader == member);
-                members[member].stop().await?;
-                members[member].start(program)?;
-                replaced = Some(member);
-            }
+        let replaced = step.filter(|(_, kind)| *kind != Lead).map(|(member, _)| member);
+        timeline.borrow_mut().leader.take_if(|leader| Some(*leader) == replaced);
+        if let Some((member, kind)) = step {
+            runner.end(runner.begin(member, kind).await?).await?;
         }
         let first = leadership(members).await?;
         timeline.borrow_mut().leader = Some(first.leader);
@@ -95,7 +80,7 @@ impl Steps<'_> {
             replaced,
             began,
             phase,
-            kinds: array::from_fn::<Kind, MEMBERS, _>(|at| members[at].kind()),
+            kinds: array::from_fn(|at| members[at].kind()),
             leader: (first == last).then_some(last.leader),
             has_new_leader: last != before,
         });
@@ -122,13 +107,14 @@ impl Steps<'_> {
     }
 }
 
-fn title_of(step: Step<'_>, now: Leadership) -> String {
+fn title_of(step: Step, now: Leadership) -> String {
     match step {
-        Step::Begin => "start three etcds".to_owned(),
-        Step::Lead(member) => format!("move the leadership to member {}", member + 1),
-        Step::Replace(member, program) => {
+        None => "start three etcds".to_owned(),
+        Some((member, Lead)) => format!("move the leadership to member {}", member + 1),
+        Some((member, kind)) => {
+            let program = if kind == TO_ETCD { "etcd" } else { "raftwire" };
             let role = if member == now.leader { "leader" } else { "follower" };
-            format!("replace {role} {} with {}", member + 1, program.kind)
+            format!("replace {role} {} with {program}", member + 1)
         }
     }
 }

@@ -46,6 +46,12 @@ fn explains_how_to_correct_the_command_line() {
         (vec!["inspect", "--local", "8211f1d0f64f3269"], usage, "write 0x8211f1d0f64f3269"),
         (vec!["craft", dir], usage, "a file is needed, not a directory"),
         (vec!["craft", &file], malformed, "line 1: column 1: invalid JSON"),
+        (vec!["scenes", "--list", "9-1"], usage, "a seed such as 7, or a range such as 1-100"),
+        (
+            vec!["scenes", "--etcd", &file, "--raftwire", &file, "--helper", &file, "1"],
+            usage,
+            "--etcd needs another program: cannot run",
+        ),
         (vec!["bench", "client", "--round-trip", "40"], usage, "1ms to 300ms, such as 40ms"),
         (vec!["bench", "embed", "--bandwidth", "20MB"], usage, "100Gbit, such as 20Mbit"),
         (vec!["bench", "codec", "--out", &file], usage, "a file; --out needs a directory"),

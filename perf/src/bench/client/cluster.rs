@@ -91,9 +91,12 @@ impl Cluster {
                 Member::founders_behind(relay, count, launched.folder(), scheme, &flags)?;
             for member in &mut launched.members {
                 member.target.tls.clone_from(&tls);
-                member.compresses = name == COMPRESSING;
-                member.commits_early = load.distance.round_trip_us.is_some();
-                member.start(&contender.as_member())?;
+                let compresses = name == COMPRESSING;
+                member
+                    .variables
+                    .extend(compresses.then_some(("RAFTWIRE_PEER_COMPRESSION", "true")));
+                let is_far = load.distance.round_trip_us.is_some();
+                member.variables.extend(is_far.then_some(("RAFTWIRE_EARLY_COMMIT", "auto")));
             }
             Ok(())
         };

@@ -1,20 +1,8 @@
-//! What happens to the leader. Each fault affects only its process, and ends with this command.
+//! The list of events: what happens to the leader. Each fault affects only its process, and ends with this command.
 
 use std::fmt;
-use std::path::Path;
-use std::time::Duration;
 
-use rustix::process::Signal;
-use tokio::time::{sleep, timeout};
-
-use super::strace::{HANG_US, is_traced, set_delay};
-use crate::member::Member;
-use crate::member::process::{self, Process};
-use crate::member::wait::PAUSE;
-
-/// strace delays each sync of a slow disk by so many microseconds.
-const SLOW_US: u32 = 300_000;
-const ATTACH_TIME_MAX: Duration = Duration::from_secs(10);
+use crate::runner::event::{Files, Kind};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Fault {
@@ -47,42 +35,13 @@ impl Fault {
         matches!(self, Self::HungLog | Self::SlowDisk)
     }
 
-    /// Causes the fault. If it returns a process, the fault lasts until that is dropped.
-    pub(super) async fn cause(self, leader: &Member) -> Result<Option<Process>, String> {
-        let signal = match self {
-            Self::Kill => Signal::KILL,
-            Self::Stop => Signal::TERM,
-            Self::Pause => Signal::STOP,
-            Self::HungLog | Self::SlowDisk => {
-                let id = leader.with_process(Process::id).ok_or("the leader has ended")?;
-                let delay_us = if self == Self::HungLog { HANG_US } else { SLOW_US };
-                return delay_syncs(id, delay_us).await.map(Some);
-            }
-        };
-        leader.with_process(|process| process.signal(signal));
-        Ok(None)
-    }
-}
-
-/// Checks that strace may trace a process that is not its child.
-pub(super) async fn check_strace() -> Result<(), String> {
-    let sleeper = Process::start(process::command(Path::new("sleep")).arg("60"));
-    let sleeper = sleeper.map_err(|error| format!("cannot run sleep: {error}"))?;
-    delay_syncs(sleeper.id(), HANG_US).await.map(drop)
-}
-
-/// Lets strace hold each sync of a process.
-async fn delay_syncs(id: u32, delay_us: u32) -> Result<Process, String> {
-    let mut command = process::command(Path::new("strace"));
-    set_delay(&mut command, id, delay_us);
-    let mut strace =
-        Process::start(&mut command).map_err(|error| format!("cannot run strace: {error}"))?;
-    let attached = async {
-        while !is_traced(id).unwrap_or(false) && strace.status().is_none() {
-            sleep(PAUSE).await;
+    pub(super) const fn event(self) -> Kind {
+        match self {
+            Self::Kill => Kind::Restart { is_killed: true },
+            Self::Stop => Kind::Restart { is_killed: false },
+            Self::Pause => Kind::Pause,
+            Self::HungLog => Kind::Stall(Files::All),
+            Self::SlowDisk => Kind::Slow { files: Files::All, sync_ms: 300, every: 1 },
         }
-    };
-    let is_attached = timeout(ATTACH_TIME_MAX, attached).await.is_ok() && strace.status().is_none();
-    let refused = "strace cannot trace a member; run as root, or set kernel.yama.ptrace_scope to 0";
-    is_attached.then_some(strace).ok_or_else(|| refused.to_owned())
+    }
 }

@@ -1,18 +1,16 @@
 //! `bench failover`: what the clients of the healthy members notice when the leader fails.
 //!
-//! The clients and the checks are those of `raftwire replace`.
+//! The [runner](crate::runner) causes the faults, and has the clients and the checks.
 //!
 //! | file | content |
 //! |---|---|
 //! | `fault.rs` | the faults |
 //! | `outage.rs` | one fault in a new cluster, and its figures |
 //! | `plot.rs` | the plot |
-//! | `strace.rs` | delays the syncs of a process |
 
 mod fault;
 mod outage;
 mod plot;
-mod strace;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -28,9 +26,10 @@ use super::report::{PartRun, Report};
 use super::room::expect_room_for_data;
 use super::trial::{Settings, run_trials};
 use super::{scratch, server};
-use crate::replace::error::ReplaceError;
-use crate::replace::plot::PlotFile;
-use crate::replace::timeline::MEMBERS;
+use crate::runner::error::RunError;
+use crate::runner::strace;
+use crate::runner::timeline::MEMBERS;
+use crate::svg::PlotFile;
 use fault::Fault;
 use outage::Outage;
 
@@ -69,7 +68,7 @@ pub(super) fn measure(
     let mut faults: Vec<_> = Fault::value_variants().iter().copied().filter(is_chosen).collect();
     let runtime = server::runtime()?;
     if faults.iter().any(|fault| fault.needs_strace())
-        && let Err(why) = runtime.block_on(fault::check_strace())
+        && let Err(why) = runtime.block_on(strace::check())
     {
         report.notes.push(format!("a slow disk and a log that hangs not measured: {why}"));
         faults.retain(|fault| !fault.needs_strace());
@@ -118,9 +117,9 @@ fn median(mut trials: Vec<Outage>) -> Outage {
     trials.swap_remove(trials.len() / 2)
 }
 
-fn failed(name: &str, input: &str, error: ReplaceError) -> BenchError {
+fn failed(name: &str, input: &str, error: RunError) -> BenchError {
     match error {
-        ReplaceError::Check(what) => BenchError::wrong(name, input, what),
+        RunError::Check(what) => BenchError::wrong(name, input, what),
         error => BenchError::Process { name: name.to_owned(), reason: error.to_string() },
     }
 }

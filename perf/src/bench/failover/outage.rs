@@ -11,10 +11,10 @@ use super::fault::Fault;
 use crate::bench::scratch::Scratch;
 use crate::member::Program;
 use crate::member::wait::{leadership, make_leader, patiently, while_alive};
-use crate::replace::error::ReplaceError;
-use crate::replace::load::{Load, STORED_BYTES};
-use crate::replace::timeline::{MEMBERS, Put, Timeline};
-use crate::replace::{check, found};
+use crate::runner::error::RunError;
+use crate::runner::load::{Load, STORED_BYTES};
+use crate::runner::timeline::{MEMBERS, Put, Timeline};
+use crate::runner::{Runner, check};
 
 /// How long the load runs before the fault.
 pub(super) const BEFORE: Duration = Duration::from_secs(1);
@@ -46,17 +46,18 @@ impl Outage {
         fault: Fault,
         folder: &Path,
         time: Duration,
-    ) -> Result<Self, ReplaceError> {
+    ) -> Result<Self, RunError> {
         let scratch = Scratch::inside(folder)?;
-        let members = found(program, &scratch).await?;
-        let (leader, healthy, load) = (&members[0], &members[1..], load());
+        let runner = Runner::found(program, program, &scratch).await?;
+        let (members, healthy, load) = (&runner.members, &runner.members[1..], load());
         let timeline = RefCell::new(Timeline::new(load.clients()));
         let disturb = async {
             sleep(BEFORE).await;
             // On a busy machine the leader may have changed.
-            make_leader(&members, 0).await?;
+            make_leader(members, 0).await?;
             let began = timeline.borrow().now();
-            let lasting = fault.cause(leader).await?;
+            // The fault lasts until the cluster is dropped.
+            let lasting = runner.begin(0, fault.event()).await?;
             let since = Some(timeline.borrow().now());
             sleep(time).await;
             let are_served = async || {
@@ -65,14 +66,15 @@ impl Outage {
             };
             patiently("a client is not served again", are_served).await?;
             load.stop();
-            Ok((began..timeline.borrow().now(), lasting))
+            Ok::<_, RunError>((began..timeline.borrow().now(), lasting))
         };
-        let run = async { tokio::try_join!(disturb, load.run(healthy, &timeline)) };
+        let clients = async { Ok(load.run(healthy, &timeline).await?) };
+        let run = async { tokio::try_join!(disturb, clients) };
         let ((time, _lasting), ()) = while_alive(healthy, run).await?;
         let timeline = timeline.into_inner();
         let check = async {
             // This also shows that the fault has had its effect. But a slow leader may stay.
-            leadership(if fault == Fault::SlowDisk { &members } else { healthy }).await?;
+            leadership(if fault == Fault::SlowDisk { &members[..] } else { healthy }).await?;
             for member in healthy {
                 check::writes(member, &timeline).await?;
             }

@@ -1,7 +1,7 @@
 //! Network namespaces for the members, and a switch between them that delays and drops packets.
 
 use crate::support::Site;
-use raftwire_testkit::namespace::{Namespace, destination};
+use raftwire_relay::namespace::{Namespace, destination};
 use raftwire_testkit::process;
 use std::collections::HashSet;
 use std::io::{Read, Write};
@@ -74,7 +74,7 @@ impl Network {
     pub(super) fn new(members: usize) -> Self {
         assert!(env::var_os(IS_INSIDE).is_some(), "the network of the machine must stay as it is");
         let (namespaces, devices): (Vec<_>, Vec<_>) =
-            (0..members).map(|at| Namespace::new(at, PACKET_BYTES_MAX)).unzip();
+            (0..members).map(|at| Namespace::new(at, PACKET_BYTES_MAX).unwrap()).unzip();
         let (rules, devices) = (Arc::<Mutex<Rules>>::default(), Arc::new(devices));
         let (sender, in_flight) = mpsc::sync_channel(1 << 14);
         for from in 0..members {

@@ -51,6 +51,8 @@ type load struct {
 	stop    func()
 	tasks   sync.WaitGroup
 	tallies []*tally
+	// These functions run when all tasks have ended.
+	atTheEnd []func()
 }
 
 // runClients answers each order with a line, until the op stop or an error.
@@ -95,6 +97,10 @@ func (l *load) obey(o order) (err error) {
 		err = l.renewSerially(ctx, client, o)
 	case "contend":
 		l.contend(o)
+	case "overwrite":
+		l.overwrite(o)
+	case "expire":
+		err = l.expire(ctx, o)
 	case "prepare":
 		err = prepareJob(ctx, client, o.Job)
 	case "job":
@@ -133,6 +139,7 @@ func (l *load) start(ctx context.Context, client *clientv3.Client, o order) erro
 	l.repeat(o, "serializable read", func(ctx context.Context) error {
 		return errorOf(client.Get(ctx, key, clientv3.WithSerializable()))
 	})
+	l.repeat(o, "time to live", func(ctx context.Context) error { return errorOf(client.TimeToLive(ctx, long[0])) })
 	// Single renewals hang in grpc-proxy at random, also in front of etcd.
 	if o.Client != "grpc-proxy" {
 		l.repeat(o, "renewal", func(ctx context.Context) error { return errorOf(client.KeepAliveOnce(ctx, long[0])) })
@@ -164,12 +171,17 @@ func (l *load) watch(client *clientv3.Client, requireLeader bool, events *tally)
 
 // repeat begins a call in each period, also while earlier ones wait. So both programs get the same load.
 func (l *load) repeat(o order, kind string, do operation) {
-	calls, period := l.tally(o, kind), time.Duration(o.PeriodMS)*time.Millisecond
+	calls := l.tally(o, kind)
+	l.every(o, func() { l.measure(calls, do) })
+}
+
+func (l *load) every(o order, do func()) {
+	period := time.Duration(o.PeriodMS) * time.Millisecond
 	phase := time.Duration(len(l.tallies)) * 37 * time.Millisecond % period
 	l.tasks.Go(func() {
 		time.Sleep(phase)
 		for ticks := time.Tick(period); l.running.Err() == nil; <-ticks {
-			l.tasks.Go(func() { l.measure(calls, do) })
+			l.tasks.Go(do)
 		}
 	})
 }
@@ -195,6 +207,9 @@ func (l *load) finish() (all []figures) {
 	end := time.Now()
 	l.stop()
 	l.tasks.Wait()
+	for _, do := range l.atTheEnd {
+		do()
+	}
 	for _, it := range l.tallies {
 		all = append(all, it.figures(end))
 	}

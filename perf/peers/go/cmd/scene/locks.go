@@ -1,4 +1,4 @@
-// The clients that compete for a lock and in an election. They give up often, and ask another member.
+// The clients that give up often, and ask another member. They compete for a lock and in an election, or overwrite a key.
 
 package main
 
@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -66,26 +67,53 @@ func (l *load) contend(o order) {
 // It then revokes the lease, because a repeated Unlock could delete the key of the next round.
 // It fails only at the end of the scene.
 func (l *load) winOnce(o order, enter entry, hold func()) error {
-	ask := func(do func(context.Context, *clientv3.Client) error) error {
-		return insist(l.running, func(ctx context.Context) error {
-			ctx, cancel := context.WithTimeout(ctx, patience+rand.N(patience))
-			defer cancel()
-			return do(ctx, l.clients[o.Members[rand.N(len(o.Members))]])
-		})
-	}
 	// The lease outlives the scene.
 	leases, err := grant(l.running, l.clients[o.Client], 1, 3600)
 	if err != nil {
 		return err
 	}
-	if err := ask(func(ctx context.Context, client *clientv3.Client) error { return enter(ctx, client, leases[0]) }); err != nil {
+	if err := l.askAround(o, func(ctx context.Context, client *clientv3.Client) error { return enter(ctx, client, leases[0]) }); err != nil {
 		return err
 	}
 	hold()
-	return ask(func(ctx context.Context, client *clientv3.Client) error {
+	return l.askAround(o, func(ctx context.Context, client *clientv3.Client) error {
 		if _, err := client.Revoke(ctx, leases[0]); !errors.Is(err, rpctypes.ErrLeaseNotFound) {
 			return err
 		}
 		return nil
+	})
+}
+
+// overwrite puts a higher number with each attempt. It records a failed call if a put that it has given up replaces an answered one.
+func (l *load) overwrite(o order) {
+	oldValues := l.tally(o, "old value")
+	l.tasks.Go(func() {
+		var sent, answered int
+		put := func(ctx context.Context, client *clientv3.Client) error {
+			sent++
+			answer, err := client.Put(ctx, "overwritten", strconv.Itoa(sent), clientv3.WithPrevKV())
+			if err != nil {
+				return err
+			}
+			if answer.PrevKv != nil {
+				if found, _ := strconv.Atoi(string(answer.PrevKv.Value)); found < answered {
+					oldValues.add(time.Now(), errors.New("an old value has replaced a newer one"))
+				}
+			}
+			answered = sent
+			return nil
+		}
+		for l.askAround(o, put) == nil {
+			time.Sleep(time.Duration(o.PeriodMS) * time.Millisecond)
+		}
+	})
+}
+
+// askAround repeats a call at random members, and waits only briefly for each. It fails only at the end of the scene.
+func (l *load) askAround(o order, do func(context.Context, *clientv3.Client) error) error {
+	return insist(l.running, func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, patience+rand.N(patience))
+		defer cancel()
+		return do(ctx, l.clients[o.Members[rand.N(len(o.Members))]])
 	})
 }

@@ -1,4 +1,4 @@
-// scene has the clients and the middleboxes of raftwire-scenes.
+// scene has the clients and the middleboxes of `raftwire scenes`.
 package main
 
 import (

@@ -35,6 +35,15 @@ func (t *tally) add(began time.Time, err error) {
 	t.calls = append(t.calls, call{began, time.Now(), err})
 }
 
+// addSpan records a call that took from one time to the other, unless they are in the wrong order.
+func (t *tally) addSpan(began, ended time.Time) {
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
+	if ended.After(began) {
+		t.calls = append(t.calls, call{began, ended, nil})
+	}
+}
+
 // figures counts a failed call as a wait until a later call succeeds. So a quick refusal is no better than a slow answer.
 func (t *tally) figures(end time.Time) figures {
 	result := figures{Client: t.client, Kind: t.kind}

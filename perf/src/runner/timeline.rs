@@ -18,54 +18,54 @@ pub(crate) struct Put {
 }
 
 impl Put {
-    pub(super) fn member(&self) -> usize {
+    pub(crate) fn member(&self) -> usize {
         self.client % MEMBERS
     }
 }
 
 /// A step, and the phase after it in which nothing changes.
 #[derive(Clone, Debug)]
-pub(super) struct Stage {
+pub(crate) struct Stage {
     /// What the step did.
-    pub(super) title: String,
+    pub(crate) title: String,
     /// The member whose program the step changed.
-    pub(super) replaced: Option<usize>,
-    pub(super) began: Duration,
-    pub(super) phase: Range<Duration>,
-    pub(super) kinds: [Kind; MEMBERS],
+    pub(crate) replaced: Option<usize>,
+    pub(crate) began: Duration,
+    pub(crate) phase: Range<Duration>,
+    pub(crate) kinds: [Kind; MEMBERS],
     /// The leader in the phase, unless it changed meanwhile.
-    pub(super) leader: Option<usize>,
+    pub(crate) leader: Option<usize>,
     /// Whether there was an election in the step or in the phase.
-    pub(super) has_new_leader: bool,
+    pub(crate) has_new_leader: bool,
 }
 
 /// The figures of each member in a short interval.
 #[derive(Clone, Debug)]
-pub(super) struct Sample {
-    pub(super) time: Range<Duration>,
-    pub(super) figures: [Figures; MEMBERS],
+pub(crate) struct Sample {
+    pub(crate) time: Range<Duration>,
+    pub(crate) figures: [Figures; MEMBERS],
     /// The processor time of each member in the interval.
-    pub(super) cpu: [Duration; MEMBERS],
+    pub(crate) cpu: [Duration; MEMBERS],
 }
 
 impl Sample {
     /// Returns how much of one core a member used.
-    pub(super) fn cpu_percent(&self, member: usize) -> f64 {
+    pub(crate) fn cpu_percent(&self, member: usize) -> f64 {
         100.0 * self.cpu[member].div_duration_f64(self.time.end - self.time.start)
     }
 }
 
 /// A summary of some puts. The latencies are those of the acknowledged ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) struct Figures {
-    pub(super) acknowledged: usize,
-    pub(super) failed: usize,
-    pub(super) p50_ms: Option<f64>,
-    pub(super) p99_ms: Option<f64>,
+pub(crate) struct Figures {
+    pub(crate) acknowledged: usize,
+    pub(crate) failed: usize,
+    pub(crate) p50_ms: Option<f64>,
+    pub(crate) p99_ms: Option<f64>,
 }
 
 impl Figures {
-    pub(super) fn of<'a>(puts: impl IntoIterator<Item = &'a Put>) -> Self {
+    pub(crate) fn of<'a>(puts: impl IntoIterator<Item = &'a Put>) -> Self {
         let (mut latencies, mut failed) = (Vec::new(), 0);
         for put in puts {
             match put.outcome {
@@ -93,10 +93,10 @@ pub(crate) struct Timeline {
     pub(crate) puts: Vec<Put>,
     /// For each client, when its last acknowledged put began.
     pub(crate) served: Vec<Option<Duration>>,
-    pub(super) stages: Vec<Stage>,
-    pub(super) samples: Vec<Sample>,
+    pub(crate) stages: Vec<Stage>,
+    pub(crate) samples: Vec<Sample>,
     /// The leader, unless a step may be changing it.
-    pub(super) leader: Option<usize>,
+    pub(crate) leader: Option<usize>,
 }
 
 impl Timeline {
@@ -115,11 +115,11 @@ impl Timeline {
         self.began.elapsed()
     }
 
-    pub(super) fn clients(&self) -> usize {
+    pub(crate) fn clients(&self) -> usize {
         self.served.len()
     }
 
-    pub(super) fn record(&mut self, put: Put) {
+    pub(crate) fn record(&mut self, put: Put) {
         if put.outcome.is_ok() {
             self.served[put.client] = Some(put.time.start);
         }
@@ -132,13 +132,13 @@ impl Timeline {
     }
 
     /// Returns the puts that ended in an interval.
-    pub(super) fn ended_in(&self, time: &Range<Duration>) -> &[Put] {
+    pub(crate) fn ended_in(&self, time: &Range<Duration>) -> &[Put] {
         let before = |time| self.puts.partition_point(|put| put.time.end < time);
         &self.puts[before(time.start)..before(time.end)]
     }
 
     /// Returns the puts that ended in a stage. A step can make a put fail that began before it.
-    pub(super) fn of_stage(&self, stage: usize) -> &[Put] {
+    pub(crate) fn of_stage(&self, stage: usize) -> &[Put] {
         let end = self.stages.get(stage + 1).map_or(Duration::MAX, |next| next.began);
         self.ended_in(&(self.stages[stage].began..end))
     }

@@ -4,22 +4,43 @@ use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::io::{Read, Write};
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use raftwire_testkit::namespace::destination;
+use raftwire_relay::namespace::destination;
 
-use crate::lock;
-use crate::scene::Links;
+use super::event::Cut;
 
 /// Large packets save processor time. This one takes 13 ms on the slowest link.
 pub(crate) const PACKET_BYTES_MAX: usize = 16_000;
 /// A link drops the packets of a connection that would wait longer.
 const QUEUE_TIME_MAX: Duration = Duration::from_millis(300);
 
+pub(crate) const BYTES_PER_MEGABIT: u64 = 125_000;
+
+/// The delays and the bandwidth between the members.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Links {
+    pub(crate) round_trip: Duration,
+    /// The number of members at the first member's site, including that one.
+    pub(crate) near: usize,
+    /// The bandwidth from each member to each other one.
+    pub(crate) megabits: Option<u64>,
+}
+
+impl Links {
+    pub(crate) fn bytes_per_s(self) -> Option<u64> {
+        self.megabits.map(|it| it * BYTES_PER_MEGABIT)
+    }
+
+    fn delay(self, from: usize, to: usize) -> Duration {
+        self.round_trip / if from.max(to) < self.near { 64 } else { 2 }
+    }
+}
+
 /// A sender and a receiver.
-pub(crate) type Link = (usize, usize);
+type Link = (usize, usize);
 /// When a packet arrives, its receiver, and its bytes.
 type Travelling = (Instant, usize, Vec<u8>);
 
@@ -51,14 +72,16 @@ impl Switch {
     }
 
     pub(crate) fn set_links(&self, links: Links) {
-        lock(&self.state).links = links;
+        self.state().links = links;
     }
 
-    /// Loses all packets on these links, and returns when they work again.
-    pub(crate) fn cut(&self, links: &[Link], length: Duration) {
-        lock(&self.state).cuts.extend(links);
-        thread::sleep(length);
-        let cuts = &mut lock(&self.state).cuts;
+    /// Loses all packets on these links, until they are mended.
+    pub(super) fn cut(&self, links: &[Link]) {
+        self.state().cuts.extend(links);
+    }
+
+    pub(super) fn mend(&self, links: &[Link]) {
+        let cuts = &mut self.state().cuts;
         for link in links {
             if let Some(at) = cuts.iter().position(|it| it == link) {
                 cuts.swap_remove(at);
@@ -66,12 +89,16 @@ impl Switch {
         }
     }
 
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn read(&self, from: usize, sender: &Sender<Travelling>) {
         let mut buffer = vec![0; PACKET_BYTES_MAX];
         while let Ok(bytes) = (&self.devices[from]).read(&mut buffer) {
             let (packet, now) = (&buffer[..bytes], Instant::now());
             let Some((to, tcp)) = destination(packet) else { continue };
-            let arrival = lock(&self.state).arrival((from, to), tcp, now);
+            let arrival = self.state().arrival((from, to), tcp, now);
             match arrival {
                 Some(due) if due == now => self.write(to, packet),
                 Some(due) => _ = sender.send((due, to, packet.to_vec())),
@@ -121,6 +148,17 @@ impl State {
         let leaves = begins + Duration::from_nanos(nanos);
         queues.insert(ports, leaves);
         Some(leaves + delay)
+    }
+}
+
+pub(super) fn cut_links(cut: Cut, member: usize, members: usize) -> Vec<Link> {
+    let (incoming, outgoing) =
+        ((0..members).map(|it| (it, member)), (0..members).map(|it| (member, it)));
+    match cut {
+        Cut::All => incoming.chain(outgoing).collect(),
+        Cut::Incoming => incoming.collect(),
+        Cut::Outgoing => outgoing.collect(),
+        Cut::OneLink => vec![(0, member.max(1)), (member.max(1), 0)],
     }
 }
 

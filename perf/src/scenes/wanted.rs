@@ -1,7 +1,9 @@
 //! The differences from etcd that raftwire wants. `docs/scenes.md` has their reasons.
 
-use crate::figures::{Difference, Key, Measure};
-use crate::scene::{Event, Files, Kind, Scene};
+use super::figures::{Key, Measure};
+use super::judge::Difference;
+use super::scene::Scene;
+use crate::runner::event::{Event, Files, Kind};
 
 /// The arguments are a scene, and a difference that was found in that scene.
 type Covers = fn(&Scene, &Difference) -> bool;
@@ -17,7 +19,7 @@ const WANTED: [(&str, Covers); 4] = [
 ];
 
 /// Returns the name of the row that covers a difference.
-pub(crate) fn row(scene: &Scene, difference: &Difference) -> Option<&'static str> {
+pub(super) fn row(scene: &Scene, difference: &Difference) -> Option<&'static str> {
     WANTED.iter().find(|(_, covers)| covers(scene, difference)).map(|it| it.0)
 }
 
@@ -90,7 +92,7 @@ fn damaged_member_refuses(
         // A failed call waits until a later one succeeds. So the limit on the wait also limits the failures.
         Measure::Failed => true,
         Measure::Longest => u128::from(*worse) < (held + scene.patience() / 2).as_millis(),
-        Measure::Recovery => *worse <= key.measure.tolerated(*better) + copy_ms,
+        Measure::Recovery => *worse <= key.measure.tolerated(*better, 1) + copy_ms,
         _ => false,
     };
     is_covered && damaged.any(|event| may_use(key, event.member))
@@ -104,8 +106,14 @@ fn may_use(key: &Key, member: usize) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::figures::tests::failing;
-    use crate::figures::{Figures, worse};
+    use crate::scenes::figures::Figures;
+    use crate::scenes::figures::tests::failing;
+    use crate::scenes::judge::worse;
+
+    /// Returns the difference of a client at which only our calls have failed.
+    fn failures(client: &str, call: &str) -> Difference {
+        worse(&[failing(&[client], call, 9)], &[failing(&[client], call, 0)]).pop().unwrap()
+    }
 
     #[test]
     fn the_manual_has_each_row() {
@@ -122,8 +130,7 @@ mod tests {
             let (kind, length) = (Kind::Stall(Files::Log), std::time::Duration::from_secs(9));
             let events = members.map(|member| Event { member, kind, length, ..drawn.events[0] });
             let scene = Scene { members: 5, events: events.into(), ..Scene::draw(0) };
-            let found = worse(&[failing(client, call, 9)], &[failing(client, call, 0)]);
-            hung_leader_is_silent(&scene, &found[0])
+            hung_leader_is_silent(&scene, &failures(client, call))
         };
         assert!(is_wanted([2, 0], "m2", "renewal") && is_wanted([0, 2], "all", "renewal"));
         assert!(!is_wanted([2, 0], "m2", "put") && !is_wanted([2, 0], "m1", "renewal"));
@@ -155,10 +162,7 @@ mod tests {
             events: vec![Event { member: 1, kind, ..drawn.events[0] }],
             ..drawn
         };
-        let is_wanted = |client, call| {
-            row(&scene, &worse(&[failing(client, call, 9)], &[failing(client, call, 0)])[0])
-                .is_some()
-        };
+        let is_wanted = |client, call| row(&scene, &failures(client, call)).is_some();
         assert!(is_wanted("m1", "put") && is_wanted("all", "put"));
         assert!(!is_wanted("m2", "put") && !is_wanted("m1", "lease"));
     }

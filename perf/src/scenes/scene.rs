@@ -5,31 +5,26 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use crate::thresholds::Quantity;
+use super::thresholds::Quantity;
+use crate::runner::event::{Cut, Event, Files, Job, Kind};
+use crate::runner::switch::{BYTES_PER_MEGABIT, Links};
 
 /// A cluster, its clients, and what happens to it. Member 0 leads at first.
 #[derive(Debug)]
-pub(crate) struct Scene {
-    pub(crate) seed: u64,
-    pub(crate) members: usize,
-    pub(crate) links: Links,
-    pub(crate) way: Way,
-    pub(crate) load: Load,
-    pub(crate) events: Vec<Event>,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Links {
-    pub(crate) round_trip: Duration,
-    /// The number of members at the leader's site, including the leader.
-    pub(crate) near: usize,
-    /// The bandwidth from each member to each other one.
-    pub(crate) megabits: Option<u64>,
+pub(super) struct Scene {
+    pub(super) seed: u64,
+    pub(super) members: usize,
+    pub(super) links: Links,
+    pub(super) way: Way,
+    pub(super) load: Load,
+    pub(super) events: Vec<Event>,
+    /// A member, and the flags that only it has. All other settings are the defaults.
+    pub(super) odd_one: Option<(usize, &'static [&'static str])>,
 }
 
 /// How members reach each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(super) enum Way {
     Direct,
     /// Through a TCP balancer, which accepts connections also while its member is down.
     Balancer,
@@ -41,108 +36,41 @@ pub(crate) enum Way {
 }
 
 #[derive(Debug)]
-pub(crate) struct Load {
+pub(super) struct Load {
     /// The time between two calls of one kind at one client.
-    pub(crate) period_ms: u64,
-    pub(crate) timeout_ms: u64,
-    pub(crate) lease_seconds: u64,
+    pub(super) period_ms: u64,
+    pub(super) timeout_ms: u64,
+    pub(super) lease_seconds: u64,
     /// How many leases each client keeps alive on its stream.
-    pub(crate) stream_leases: u64,
+    pub(super) stream_leases: u64,
     /// How many leases of 10 s a client of the leader renews, one call after the other.
-    pub(crate) serial_leases: u64,
-    pub(crate) watches_require_leader: bool,
+    pub(super) serial_leases: u64,
+    pub(super) watches_require_leader: bool,
     /// The command of etcd through which one more client connects.
-    pub(crate) balancer: Option<&'static str>,
-    pub(crate) data_bytes: u64,
-    pub(crate) large_value_bytes: u64,
-    pub(crate) large_bytes_per_s: u64,
+    pub(super) balancer: Option<&'static str>,
+    pub(super) data_bytes: u64,
+    pub(super) large_value_bytes: u64,
+    pub(super) large_bytes_per_s: u64,
 }
 
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Event {
-    pub(crate) at: Duration,
-    pub(crate) member: usize,
-    pub(crate) kind: Kind,
-    pub(crate) length: Duration,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
-    Stall(Files),
-    Slow {
-        files: Files,
-        sync_ms: u64,
-    },
-    FullDisk {
-        free_bytes: u64,
-    },
-    /// One bit of a value in `db` flips. A compaction follows.
-    Damage {
-        is_superseded: bool,
-        while_stopped: bool,
-    },
-    Cut(Cut),
-    Pause,
-    Restart {
-        is_killed: bool,
-    },
-    Burst {
-        puts: u64,
-        bytes: u64,
-    },
-    Job(Job),
-    Join {
-        is_learner: bool,
-    },
-    /// etcd has founded the cluster. The program under test replaces so many members, one by one.
-    Replace {
-        members: usize,
-    },
-}
-
-/// A client's job that raftwire handles differently from etcd. `jobs.go` defines the sizes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Job {
-    /// Transactions of many values, after compactions have left small gaps in `db`.
-    LargeTransactions,
-    /// Transactions with conditions on many keys, which take long to apply.
-    SlowTransactions,
-    /// A watcher reads nothing during large puts and a compaction.
-    PausedWatch,
-    Defragmentation,
-    /// A backup pauses for the length of the event.
-    PausedBackup,
-    DefragmentationDuringBackup,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Files {
-    Log,
-    Database,
-    All,
-}
-
-/// Which packets between a member and its peers are lost.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cut {
-    All,
-    Incoming,
-    Outgoing,
-    /// Only those between the leader and one follower.
-    OneLink,
-}
-
-const BYTES_PER_MEGABIT: u64 = 125_000;
 const PATIENCE_MAX: Duration = Duration::from_secs(180);
 const BURST_TIME_MAX: Duration = Duration::from_secs(10);
 const JOB_TIME: Duration = Duration::from_secs(20);
 /// `clients.go` has so many puts of a burst under way at once.
 const BURST_WRITERS: u64 = 32;
+const DATA_BYTES_MIN: u64 = 256 << 10;
+/// Members differ in such flags while an operator changes them one by one.
+const ODD_FLAGS: [&[&str]; 4] = [
+    &["--election-timeout=5000"],
+    &["--election-timeout=5000", "--heartbeat-interval=500"],
+    &["--election-timeout=500", "--heartbeat-interval=50"],
+    &["--snapshot-count=100", "--snapshot-catchup-entries=10"],
+];
 const FIREWALLS: [&str; 8] =
     ["403", "403", "503", "200", "refuses", "closes", "swallows", "forwards"];
 
 impl Scene {
-    pub(crate) fn draw(seed: u64) -> Self {
+    pub(super) fn draw(seed: u64) -> Self {
         let rng = &mut Rng::with_seed(seed);
         let members = pick(rng, [1, 3, 3, 3, 3, 5]);
         let links = Links {
@@ -161,11 +89,11 @@ impl Scene {
             serial_leases: pick(rng, [0, 0, 200]),
             watches_require_leader: rng.bool(),
             balancer: pick(rng, [None, None, Some("gateway"), Some("grpc-proxy")]),
-            data_bytes: sometimes(rng, 4, Quantity::Data).max(256 << 10),
+            data_bytes: sometimes(rng, 4, Quantity::Data).max(DATA_BYTES_MIN),
             large_value_bytes: Quantity::Value.draw(rng),
             large_bytes_per_s: pick(rng, [0, 0, 200_000]),
         };
-        let mut scene = Self { seed, members, links, way, load, events: Vec::new() };
+        let mut scene = Self { seed, members, links, way, load, events: Vec::new(), odd_one: None };
         match rng.u8(..20) {
             0..4 if members < 5 => scene.draw_job(rng),
             4 => scene.slow_down_all(rng),
@@ -176,7 +104,43 @@ impl Scene {
             let event = scene.draw_event(rng);
             scene.events.extend(event);
         }
+        scene.make_uneven(rng);
+        if members > 1 && rng.u8(..10) == 0 {
+            scene.crowd_links(rng);
+        }
         scene
+    }
+
+    /// Perhaps gives one member other settings, and lets slow disks be slow only now and then.
+    fn make_uneven(&mut self, rng: &mut Rng) {
+        if self.members > 1 && rng.u8(..5) == 0 {
+            self.odd_one = Some((pick(rng, [0, 0, 1]), pick(rng, ODD_FLAGS)));
+        }
+        let drawn = pick(rng, [1, 1, 3, 10]);
+        for event in &mut self.events {
+            if let Kind::Slow { every, .. } = &mut event.kind {
+                *every = drawn;
+            }
+        }
+    }
+
+    /// Replaces the events by large puts at all followers, over narrow links. The links of one may break meanwhile.
+    fn crowd_links(&mut self, rng: &mut Rng) {
+        let (megabits, puts) = pick(rng, [(10, 3), (10, 3), (64, 14)]);
+        self.links.megabits = Some(megabits);
+        (self.load.data_bytes, self.load.large_bytes_per_s) = (DATA_BYTES_MIN, 0);
+        let kind = Kind::Burst { puts, bytes: pick(rng, [700_000, 1_400_000]) };
+        let burst = |member| Event { at: Duration::ZERO, member, kind, length: BURST_TIME_MAX };
+        self.events = (1..3).map(burst).collect();
+        if rng.bool() {
+            let second = Duration::from_secs(1);
+            self.events.push(Event {
+                at: second,
+                member: 1,
+                kind: Kind::Cut(Cut::All),
+                length: second,
+            });
+        }
     }
 
     /// Draws an event, and adapts the scene to it. Returns `None` if the event does not fit.
@@ -188,7 +152,7 @@ impl Scene {
         let files = pick(rng, [Files::Log, Files::Log, Files::Database, Files::All]);
         let kind = match (rng.u8(..20), first) {
             (0..5, _) => Kind::Stall(files),
-            (5, _) => Kind::Slow { files, sync_ms: Quantity::SyncTime.draw(rng) },
+            (5, _) => Kind::Slow { files, sync_ms: Quantity::SyncTime.draw(rng), every: 1 },
             (6, _) => Kind::FullDisk { free_bytes: sometimes(rng, 2, Quantity::Room) },
             (7, None) => Kind::Damage { is_superseded: rng.bool(), while_stopped: rng.bool() },
             (8..10, _) if self.members > 1 => {
@@ -201,7 +165,9 @@ impl Scene {
                 self.draw_burst(rng, length)
             }
             (16..18, None) => self.draw_join(rng),
-            (18.., None) => Kind::Replace { members: pick(rng, [1, self.members]) },
+            (18.., None) => {
+                Kind::Replace { members: pick(rng, [1, self.members]), with_etcd: false }
+            }
             // Faults often have a common cause.
             (16.., Some(first))
                 if !matches!(first.kind, Kind::Join { .. } | Kind::Replace { .. }) =>
@@ -224,7 +190,8 @@ impl Scene {
 
     /// Gives all members a cloud disk for a while.
     fn slow_down_all(&mut self, rng: &mut Rng) {
-        let kind = Kind::Slow { files: Files::All, sync_ms: pick(rng, [10, 50, 150, 150]) };
+        let kind =
+            Kind::Slow { files: Files::All, sync_ms: pick(rng, [10, 50, 150, 150]), every: 1 };
         let slow = |member| Event { at: Duration::ZERO, member, kind, length: JOB_TIME };
         self.events.extend((0..self.members).map(slow));
     }
@@ -243,7 +210,8 @@ impl Scene {
             _ => Duration::from_millis(Quantity::Outage.draw(rng)).min(BURST_TIME_MAX),
         };
         let (at, member) = (Duration::from_secs(1), rng.usize(..self.members));
-        self.events.push(Event { at, member, kind: Kind::Job(job), length });
+        let kind = Kind::Job { job, pause: length };
+        self.events.push(Event { at, member, kind, length });
     }
 
     /// Draws many small puts, or large ones that keep a link busy for `length`.
@@ -272,21 +240,25 @@ impl Scene {
         Kind::Join { is_learner }
     }
 
-    pub(crate) fn has(&self, is_wanted: impl Fn(Kind) -> bool) -> bool {
+    pub(super) fn flags_of(&self, member: usize) -> &'static [&'static str] {
+        self.odd_one.filter(|it| it.0 == member).map_or(&[], |it| it.1)
+    }
+
+    pub(super) fn has(&self, is_wanted: impl Fn(Kind) -> bool) -> bool {
         self.events.iter().any(|event| is_wanted(event.kind))
     }
 
     /// Returns whether the scene writes too much to keep its files in memory, or keeps the processors busy.
-    pub(crate) fn is_heavy(&self) -> bool {
+    pub(super) fn is_heavy(&self) -> bool {
         self.load.data_bytes > 32 << 20
             || self.load.large_bytes_per_s > 1 << 20
-            || self.has(|it| matches!(it, Kind::Job(job) if job != Job::PausedWatch))
+            || self.has(|it| matches!(it, Kind::Job { job, .. } if job != Job::PausedWatch))
     }
 
     /// Returns how long a run waits for all members to serve after the events.
-    pub(crate) fn patience(&self) -> Duration {
+    pub(super) fn patience(&self) -> Duration {
         // On a small machine, neither etcd nor raftwire applies these transactions within the usual time.
-        if self.has(|it| it == Kind::Job(Job::SlowTransactions)) {
+        if self.has(|it| matches!(it, Kind::Job { job: Job::SlowTransactions, .. })) {
             return PATIENCE_MAX;
         }
         let spare = self.links.bytes_per_s().unwrap_or(16 << 20) - self.load.large_bytes_per_s;
@@ -294,20 +266,13 @@ impl Scene {
     }
 }
 
-impl Links {
-    pub(crate) fn bytes_per_s(self) -> Option<u64> {
-        self.megabits.map(|it| it * BYTES_PER_MEGABIT)
-    }
-
-    pub(crate) fn delay(self, from: usize, to: usize) -> Duration {
-        self.round_trip / if from.max(to) < self.near { 64 } else { 2 }
-    }
-}
-
 impl fmt::Display for Scene {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seed, members, links, way, load, events } = self;
+        let Self { seed, members, links, way, load, events, odd_one } = self;
         write!(f, "seed {seed}: a cluster of {members}, {way:?}, {links:?}\n    {load:?}")?;
+        if let Some((member, flags)) = odd_one {
+            write!(f, "\n    only m{member} has {}", flags.join(" "))?;
+        }
         events.iter().try_for_each(|Event { at, member, kind, length }| {
             let role = if *member == 0 { "leader" } else { "follower" };
             write!(f, "\n    at {at:?}, {role} m{member}: {kind:?} for {length:?}")
@@ -335,6 +300,15 @@ mod tests {
     fn a_hundred_seeds_draw_each_kind_of_event() {
         let events = (0..100).flat_map(|seed| Scene::draw(seed).events);
         assert_eq!(events.map(|it| discriminant(&it.kind)).collect::<HashSet<_>>().len(), 11);
+    }
+
+    #[test]
+    fn a_hundred_seeds_draw_odd_settings_uneven_syncs_and_crowded_links() {
+        let scenes: Vec<_> = (0..100).map(Scene::draw).collect();
+        assert!(scenes.iter().any(|it| !it.flags_of(0).is_empty() && it.flags_of(1).is_empty()));
+        assert!(scenes.iter().any(|it| it.has(|it| matches!(it, Kind::Slow { every: 3, .. }))));
+        let is_large = |it| it == Kind::Burst { puts: 3, bytes: 1_400_000 };
+        assert!(scenes.iter().any(|it| it.links.megabits == Some(10) && it.has(is_large)));
     }
 
     #[test]

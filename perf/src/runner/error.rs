@@ -1,4 +1,4 @@
-//! The errors of the command, and their exit status.
+//! The errors of a run, and their exit status.
 
 use std::io;
 
@@ -6,7 +6,7 @@ use crate::bench::error::BenchError;
 use crate::member::log::printable;
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ReplaceError {
+pub(crate) enum RunError {
     /// A program, a file or a folder cannot be used.
     #[error("{0}")]
     Setup(String),
@@ -20,8 +20,8 @@ pub(crate) enum ReplaceError {
     Interrupted(u8),
 }
 
-impl ReplaceError {
-    pub(super) fn exit_status(&self) -> u8 {
+impl RunError {
+    pub(crate) fn exit_status(&self) -> u8 {
         match self {
             Self::Member(_) | Self::Check(_) => 1,
             Self::Setup(_) => 2,
@@ -30,19 +30,19 @@ impl ReplaceError {
     }
 }
 
-impl From<BenchError> for ReplaceError {
+impl From<BenchError> for RunError {
     fn from(error: BenchError) -> Self {
         Self::Setup(printable(&error.to_string()))
     }
 }
 
-impl From<io::Error> for ReplaceError {
+impl From<io::Error> for RunError {
     fn from(error: io::Error) -> Self {
         Self::Setup(error.to_string())
     }
 }
 
-impl From<String> for ReplaceError {
+impl From<String> for RunError {
     fn from(reason: String) -> Self {
         Self::Member(reason)
     }

@@ -6,9 +6,8 @@ use prost::Message;
 use raftwire_etcd::messages::{HashKvRequest, HashKvResponse};
 use raftwire_mvcc::messages::{KeyValue, RangeRequest, RangeResponse};
 
-use super::error::ReplaceError;
+use super::error::RunError;
 use super::load::{key, value};
-use super::screen::Screen;
 use super::timeline::{Put, Timeline};
 use crate::member::Member;
 use crate::member::wait::patiently;
@@ -16,33 +15,14 @@ use crate::member::wait::patiently;
 /// How many keys one request reads.
 const PAGE_KEYS: usize = 4096;
 
-/// Checks the writes and the hashes after the load has ended.
-pub(super) async fn all(
-    members: &[Member],
-    timeline: &Timeline,
-    screen: &Screen,
-) -> Result<(), ReplaceError> {
-    screen.say("\nCHECKS");
-    let acknowledged = timeline.puts.iter().filter(|put| put.outcome.is_ok()).count();
-    for member in members {
-        writes(member, timeline).await?;
-        let number = member.number;
-        screen.say(&format!("member {number} has all {acknowledged} acknowledged writes"));
-    }
-    let revision = timeline.last_revision();
-    let hash = hashes(members, revision).await?;
-    screen.say(&format!("all members have the hash {hash} at revision {revision}"));
-    Ok(())
-}
-
 /// Checks that a member has each acknowledged write, and no write twice.
-pub(crate) async fn writes(member: &Member, timeline: &Timeline) -> Result<(), ReplaceError> {
+pub(crate) async fn writes(member: &Member, timeline: &Timeline) -> Result<(), RunError> {
     for client in 0..timeline.clients() {
         let puts: Vec<_> = timeline.puts.iter().filter(|put| put.client == client).collect();
         for (first, puts) in (0..).step_by(PAGE_KEYS).zip(puts.chunks(PAGE_KEYS)) {
             let pairs = read(member, key(client, first), key(client, first + puts.len())).await?;
             compare(puts, first, &pairs)
-                .map_err(|what| ReplaceError::Check(format!("member {} {what}", member.number)))?;
+                .map_err(|what| RunError::Check(format!("member {} {what}", member.number)))?;
         }
     }
     Ok(())
@@ -79,7 +59,7 @@ fn compare(puts: &[&Put], first: usize, pairs: &[KeyValue]) -> Result<(), String
 }
 
 /// Checks that all members have the same hash at a revision, and returns it.
-pub(crate) async fn hashes(members: &[Member], revision: i64) -> Result<u32, ReplaceError> {
+pub(crate) async fn hashes(members: &[Member], revision: i64) -> Result<u32, RunError> {
     let hash_of = async |member: &Member| {
         // The request fails until the member has applied the revision.
         let attempt = async || {
@@ -97,7 +77,7 @@ pub(crate) async fn hashes(members: &[Member], revision: i64) -> Result<u32, Rep
     let each = each
         .map(|(member, hash)| format!("member {} ({}) has {hash}", member.number, member.kind()));
     let each = each.collect::<Vec<_>>().join(", ");
-    Err(ReplaceError::Check(format!("the hashes differ at revision {revision}: {each}")))
+    Err(RunError::Check(format!("the hashes differ at revision {revision}: {each}")))
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use fastrand::Rng;
 use Quantity::{Backlog, Data, Entries, Outage, Room, RoundTrip, SyncTime, Value};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Quantity {
+pub(super) enum Quantity {
     /// How long an event lasts, in ms.
     Outage,
     /// How long each sync of a slow disk takes, in ms.
@@ -62,7 +62,7 @@ const THRESHOLDS: &[(Quantity, u64)] = &[
 
 impl Quantity {
     /// Draws a value that is clearly below or clearly above one of the thresholds.
-    pub(crate) fn draw(self, rng: &mut Rng) -> u64 {
+    pub(super) fn draw(self, rng: &mut Rng) -> u64 {
         let own: Vec<_> = THRESHOLDS.iter().filter(|it| it.0 == self).collect();
         // 145 % of the largest value is still below the limit of a request.
         let percent = if rng.bool() { rng.u64(60..=90) } else { rng.u64(115..=145) };
