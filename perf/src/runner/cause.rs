@@ -74,6 +74,11 @@ impl Runner<'_> {
                 running(member).await?;
                 member.with_process(|process| process.signal(Signal::STOP));
             }
+            Kind::End { is_killed } => {
+                member.with_process(|it| {
+                    it.signal(if is_killed { Signal::KILL } else { Signal::TERM })
+                });
+            }
             Kind::Restart { is_killed: true } => member.kill(),
             Kind::Restart { is_killed: false } => self.stop(member).await?,
             Kind::Burst { puts, bytes } => {

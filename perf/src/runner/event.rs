@@ -35,6 +35,10 @@ pub(crate) enum Kind {
     },
     Cut(Cut),
     Pause,
+    /// The member gets a signal that ends it, and stays down. Nothing waits for its exit.
+    End {
+        is_killed: bool,
+    },
     /// The member is down until the event ends.
     Restart {
         is_killed: bool,

@@ -31,6 +31,9 @@ pub(super) enum Measure {
     Recovery,
     SecondOwners,
     LostLeases,
+    OldValues,
+    EarlyEnd,
+    LateEnd,
     Failed,
     Longest,
     Usual,
@@ -62,32 +65,37 @@ impl Figures {
         let lost = all.iter().filter(|it| it["kind"] == "lease" && it["failed"] != 0).count();
         add(Measure::LostLeases, none, lost as u64, none);
         for calls in all {
-            if calls["kind"] == "lease" {
-                add(Measure::LostLeases, calls, calls["failed"].as_u64()?, none);
-                continue;
-            }
-            if calls["kind"] == "lock" || calls["kind"] == "election" {
-                add(Measure::SecondOwners, calls, calls["failed"].as_u64()?, none);
-                continue;
-            }
-            if calls["kind"] == "early end" || calls["kind"] == "late end" {
-                add(Measure::Longest, calls, calls["longest_ms"].as_u64()?, none);
-                continue;
-            }
-            // Failures that are spread over the clients add up.
-            for of in [calls, &json!({"kind": calls["kind"]})] {
-                add(Measure::Failed, of, calls["failed"].as_u64()?, &calls["error"]);
-            }
-            if calls["kind"] == "old value" {
-                continue;
-            }
-            add(Measure::Longest, calls, calls["longest_ms"].as_u64()?, none);
-            // Watches, bursts and jobs wait for other calls, so their usual wait is not compared.
-            if !["watch", "burst", "job"].contains(&calls["kind"].as_str()?) {
-                add(Measure::Usual, calls, calls["usual_ms"].as_u64()?, none);
+            let [failed, longest, usual] =
+                ["failed", "longest_ms", "usual_ms"].map(|name| calls[name].as_u64());
+            match calls["kind"].as_str()? {
+                "lease" => add(Measure::LostLeases, calls, failed?, none),
+                "lock" | "election" => add(Measure::SecondOwners, calls, failed?, none),
+                "overwrite" => add(Measure::OldValues, calls, failed?, none),
+                "renewed key" => add(Measure::EarlyEnd, calls, longest?, none),
+                "abandoned key" => add(Measure::LateEnd, calls, longest?, none),
+                kind => {
+                    // Failures that are spread over the clients add up.
+                    for of in [calls, &json!({"kind": kind})] {
+                        add(Measure::Failed, of, failed?, &calls["error"]);
+                    }
+                    add(Measure::Longest, calls, longest?, none);
+                    // Watches, bursts and jobs wait for other calls, so their usual wait is not compared.
+                    if !["watch", "burst", "job"].contains(&kind) {
+                        add(Measure::Usual, calls, usual?, none);
+                    }
+                }
             }
         }
         Some(figures)
+    }
+
+    pub(super) fn failed_calls(&self) -> u64 {
+        let counts = |key: &Key| matches!(key.measure, Measure::Failed | Measure::OldValues);
+        self.0
+            .iter()
+            .filter(|(key, _)| counts(key) && !key.client.is_empty())
+            .map(|it| it.1.0)
+            .sum()
     }
 
     pub(super) fn has(&self, measure: Measure) -> bool {

@@ -1,13 +1,13 @@
 //! Decides whether the runs of one program are worse than those of another.
 //!
-//! The judge compares sums over all runs. So a small loss in each run counts like a large loss in some of them.
+//! The judge compares sums over all runs. So a small loss in each run adds up.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use super::figures::{Figures, Key, Measure};
 
-/// A difference is certain if two equal programs would show it less often than once in so many scenes.
+/// A difference is certain if at most one in so many deals of the runs gives it. See [`is_rare`].
 const RARITY_MIN: usize = 250;
 /// After so many runs in which etcd has not exited, one exit of the other program is a finding.
 const EXIT_RUNS: u64 = 6;
@@ -55,6 +55,12 @@ pub(super) fn worse(runs: &[Figures], others: &[Figures]) -> Vec<Difference> {
     keys.into_iter().filter_map(compare).collect()
 }
 
+/// Returns whether more calls have failed in `runs` than in `others`, but perhaps too few to be a difference yet.
+pub(super) fn fails_more(runs: &[Figures], others: &[Figures]) -> bool {
+    let [own, other] = [runs, others].map(|it| it.iter().map(Figures::failed_calls).sum::<u64>());
+    own > other * 3 / 2
+}
+
 /// Returns whether few of all ways to deal the runs out to two programs give one of them a sum as large as that of `own`.
 fn is_rare(own: &[u64], other: &[u64]) -> bool {
     let (all, sum) = ([own, other].concat(), own.iter().sum());
@@ -74,11 +80,11 @@ impl Measure {
             // A second owner is wrong, also if etcd has one too.
             Self::SecondOwners => 0,
             // This slack does not grow with the runs, because calls that fail in each run are no chance.
-            Self::Failed => other * 3 / 2 + 2,
+            Self::Failed | Self::OldValues => other * 3 / 2 + 2,
             // An election takes 1 to 2 s, by chance.
-            Self::Longest => other * 3 / 2 + runs * 1000,
+            Self::Longest | Self::LateEnd => other * 3 / 2 + runs * 1000,
             Self::Recovery => other * 3 / 2 + runs * 2000,
-            Self::Usual => other * 3 / 2 + runs * 100,
+            Self::Usual | Self::EarlyEnd => other * 3 / 2 + runs * 100,
         }
     }
 }
@@ -98,6 +104,9 @@ impl fmt::Display for Difference {
             Measure::Recovery => "ms until all members serve",
             Measure::SecondOwners => "second owners",
             Measure::LostLeases => "lost leases",
+            Measure::OldValues => "old values that replace a newer one",
+            Measure::EarlyEnd => "ms that it ends too early",
+            Measure::LateEnd => "ms that it ends too late",
             Measure::Failed => "failed",
             Measure::Longest => "longest wait in ms",
             Measure::Usual => "usual wait in ms",
@@ -126,6 +135,13 @@ mod tests {
         let text = "put at m1, failed: [3, 2, 8, 1, 5, 4] against [0, 0, 0, 1, 0, 0]".to_owned();
         assert_eq!(judged("put", &[3, 2, 8, 1, 5, 4], &[0, 0, 0, 1, 0, 0]), [(text, true)]);
         assert!(judged("put", &[1; 6], &[0; 6])[0].1);
+    }
+
+    #[test]
+    fn a_single_failure_is_a_reason_for_another_run() {
+        let run = |failed| [failing(&["m1"], "put", failed)];
+        assert!(worse(&run(1), &run(0)).is_empty() && fails_more(&run(1), &run(0)));
+        assert!(!fails_more(&run(0), &run(0)) && !fails_more(&run(3), &run(2)));
     }
 
     #[test]

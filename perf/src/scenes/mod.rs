@@ -19,7 +19,6 @@ mod thresholds;
 mod wanted;
 
 use std::io::{self, Write};
-use std::num::NonZeroUsize;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -54,11 +53,11 @@ pub(crate) struct Args {
     helper: Option<PathBuf>,
 
     /// How many scenes run at once
-    #[arg(long, value_name = "N", default_value = "5")]
-    jobs: NonZeroUsize,
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=64))]
+    jobs: u8,
 
     /// A folder for the logs and the figures of each run
-    #[arg(long, value_name = "DIR", default_value = "scenes")]
+    #[arg(long, value_name = "DIR", default_value = "target/scenes")]
     logs: PathBuf,
 
     /// Only print the scenes

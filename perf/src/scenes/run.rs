@@ -128,6 +128,8 @@ impl Run<'_> {
         sleep(BEFORE).await;
         // On a busy machine the leader may have changed.
         make_leader(founders, 0).await?;
+        let members = single(&clients);
+        self.order(json!({"op": "abandon", "client": "all", "members": members})).await?;
         // Measure recovery from the planned end of the events. Otherwise a slow shutdown would make the recovery look shorter.
         let planned = self.scene.events.iter().map(|it| it.at + it.length).max();
         let ended = Instant::now() + planned.unwrap_or_default();
@@ -153,9 +155,9 @@ impl Run<'_> {
         let all: Vec<_> =
             self.founders().iter().map(|it| it.addresses.clients.to_string()).collect();
         // No event singles out the fifth member, so it needs no client of its own.
-        let single =
+        let own =
             all.iter().take(4).enumerate().map(|(at, address)| (client_of(at), json!([address])));
-        let mut endpoints: serde_json::Map<_, _> = single.collect();
+        let mut endpoints: serde_json::Map<_, _> = own.collect();
         endpoints.insert("all".into(), json!(all));
         let balancer = self.scene.load.balancer.map(|name| {
             endpoints.insert(name.into(), json!([BALANCER]));
@@ -196,7 +198,7 @@ impl Run<'_> {
 
     async fn start_load(&self, clients: &[String]) -> Result<(), RunError> {
         let load = &self.scene.load;
-        let members = Vec::from_iter(clients.iter().filter(|it| it.starts_with('m')));
+        let members = single(clients);
         for client in clients {
             self.order(json!({
                 "op": "start",
@@ -208,10 +210,11 @@ impl Run<'_> {
             }))
             .await?;
         }
-        for op in ["contend", "overwrite", "expire"] {
+        let renewals = members.iter().map(|&client| ("renew", client));
+        for (op, client) in renewals.chain([("contend", "all"), ("overwrite", "all")]) {
             self.order(json!({
                 "op": op,
-                "client": "all",
+                "client": client,
                 "members": members,
                 "period_ms": load.period_ms,
                 "lease_seconds": load.lease_seconds,
@@ -249,6 +252,11 @@ impl Run<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns the clients that know only one member.
+fn single(clients: &[String]) -> Vec<&str> {
+    clients.iter().map(String::as_str).filter(|it| it.starts_with('m')).collect()
 }
 
 /// Reads at each voter in turn, and returns the last revision.

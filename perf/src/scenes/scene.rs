@@ -124,7 +124,7 @@ impl Scene {
         }
     }
 
-    /// Replaces the events by large puts at all followers, over narrow links. The links of one may break meanwhile.
+    /// Replaces the events by large puts at two followers, over narrow links. The links of one may break meanwhile.
     fn crowd_links(&mut self, rng: &mut Rng) {
         let (megabits, puts) = pick(rng, [(10, 3), (10, 3), (64, 14)]);
         self.links.megabits = Some(megabits);

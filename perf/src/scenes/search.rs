@@ -4,14 +4,16 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::Path;
+use std::time::Duration;
 use std::{env, fs};
 
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, RwLock};
+use tokio::time::timeout;
 
 use super::figures::{Figures, Key, Measure};
-use super::judge::{Difference, worse};
+use super::judge::{Difference, fails_more, worse};
 use super::scene::Scene;
 use super::{Args, Programs, wanted};
 use crate::bench::scratch::Scratch;
@@ -22,9 +24,12 @@ use crate::runner::helper::Helper;
 
 /// A scene runs at most so often on each program.
 const RUNS_MAX: usize = 8;
+/// One failed call in each run becomes a difference after so many runs.
+const RUNS_FOR_ONE_FAILURE: usize = 3;
 /// If a member of both programs does not serve at the end of so many runs, the last run has the machine alone.
 const STUCK_RUNS_MAX: usize = 3;
 const ATTEMPTS_MAX: usize = 3;
+const RUN_TIME_MAX: Duration = Duration::from_secs(600);
 const NAMESPACES: [&str; 6] =
     ["--map-root-user", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"];
 
@@ -70,7 +75,7 @@ pub(super) async fn search(
             verdicts.borrow_mut().push(verdict);
         }
     };
-    join_all((0..args.jobs.get()).map(work)).await;
+    join_all((0..args.jobs).map(work)).await;
     let [better, same, worse, errors] =
         [Verdict::Better, Verdict::Same, Verdict::Worse, Verdict::Error]
             .map(|verdict| verdicts.borrow().iter().filter(|it| **it == verdict).count());
@@ -83,7 +88,11 @@ pub(super) async fn search(
 /// Returns whether the client of a figure has met the same events with both programs.
 ///
 /// If etcd exits at the first event, the clients that have a choice leave that member, and escape its second event.
+/// While etcd is being replaced, its members cause second owners in both runs.
 fn is_comparable(scene: &Scene, key: &Key, etcd: &[Figures]) -> bool {
+    if key.measure == Measure::SecondOwners {
+        return !scene.has(|it| matches!(it, Kind::Replace { .. }));
+    }
     let hits_twice = matches!(scene.events[..], [first, second] if first.member == second.member);
     let is_of_calls =
         matches!(key.measure, Measure::Failed | Measure::Longest | Measure::LostLeases);
@@ -100,8 +109,8 @@ impl Search<'_> {
         if logs.exists() {
             fs::remove_dir_all(&logs)?;
         }
-        let (mut etcd, mut ours, mut lines) = (Vec::new(), Vec::new(), Vec::new());
-        let mut is_stuck = false;
+        let (mut etcd, mut ours) = (Vec::new(), Vec::new());
+        let (mut is_stuck, mut doubt) = (false, None);
         for round in 1..=RUNS_MAX {
             let is_last_chance = is_stuck && round == STUCK_RUNS_MAX;
             let both =
@@ -130,15 +139,18 @@ impl Search<'_> {
             if !findings.is_empty() {
                 return Ok((Verdict::Worse, findings));
             }
-            let Some(first) = suspects.first() else { break };
-            lines = vec![format!("worse in the first {round} runs, perhaps by chance: {first}")];
+            doubt = suspects.first().map(|it| format!("worse, but perhaps by chance: {it}"));
+            if doubt.is_none() && (round >= RUNS_FOR_ONE_FAILURE || !fails_more(&ours, &etcd)) {
+                break;
+            }
         }
         let rows: BTreeSet<_> =
             worse(&ours, &etcd).iter().filter_map(|it| wanted::row(scene, it)).collect();
-        lines.extend(rows.iter().map(|row| format!("wanted: {row}")));
-        let gains = worse(&etcd, &ours);
-        lines.extend(gains.first().map(|it| format!("etcd is worse: {it}")));
-        Ok((if gains.is_empty() { Verdict::Same } else { Verdict::Better }, lines))
+        let gain = worse(&etcd, &ours).first().map(|it| format!("etcd is worse: {it}"));
+        let verdict =
+            if gain.is_some() && doubt.is_none() { Verdict::Better } else { Verdict::Same };
+        let rows = rows.iter().map(|row| format!("wanted: {row}"));
+        Ok((verdict, doubt.into_iter().chain(rows).chain(gain).collect()))
     }
 
     /// Returns the figures of etcd, and those of the member.
@@ -153,7 +165,8 @@ impl Search<'_> {
             let is_alone = must_be_alone || attempt == ATTEMPTS_MAX;
             let _alone = if is_alone { Some(self.machine.write().await) } else { None };
             let _shared = if is_alone { None } else { Some(self.machine.read().await) };
-            match self.run_both(scene, logs).await? {
+            let both = timeout(RUN_TIME_MAX, self.run_both(scene, logs)).await;
+            match both.map_err(|_| format!("a run has not ended after {RUN_TIME_MAX:?}"))?? {
                 Some(both) => return Ok(both),
                 None => fs::remove_dir_all(logs)?,
             }

@@ -8,7 +8,8 @@ use crate::runner::event::{Event, Files, Kind};
 /// The arguments are a scene, and a difference that was found in that scene.
 type Covers = fn(&Scene, &Difference) -> bool;
 
-const WANTED: [(&str, Covers); 4] = [
+const WANTED: [(&str, Covers); 5] = [
+    ("a leader that hears no quorum tells no time to live", doubting_leader_is_silent),
     ("a leader whose log hangs ends the watches that ask for a leader", hung_leader_ends_watches),
     (
         "a leader whose log hangs renews no lease for a follower that hangs too",
@@ -21,6 +22,18 @@ const WANTED: [(&str, Covers); 4] = [
 /// Returns the name of the row that covers a difference.
 pub(super) fn row(scene: &Scene, difference: &Difference) -> Option<&'static str> {
     WANTED.iter().find(|(_, covers)| covers(scene, difference)).map(|it| it.0)
+}
+
+/// Covers the calls that reach a leader whose log hangs, or whose followers are away. A healthy follower elects another one.
+fn doubting_leader_is_silent(scene: &Scene, Difference { key, .. }: &Difference) -> bool {
+    let is_away = |it: &&Event| {
+        stalls_log(it) || matches!(it.kind, Kind::Cut(_) | Kind::Pause | Kind::Restart { .. })
+    };
+    let away = Vec::from_iter(scene.events.iter().filter(is_away).map(|it| it.member));
+    let has_quorum = !away.contains(&0) && 2 * away.len() < scene.members;
+    let is_of_calls = matches!(key.measure, Measure::Failed | Measure::Longest);
+    let is_stranded = away.len() > 1 || may_use(key, 0);
+    key.call == "time to live" && is_of_calls && scene.members > 1 && !has_quorum && is_stranded
 }
 
 fn hung_leader_ends_watches(scene: &Scene, Difference { key, .. }: &Difference) -> bool {
@@ -73,7 +86,11 @@ fn silent_stream_ends(scene: &Scene, difference: &Difference) -> bool {
             && it.length.as_secs() >= 3
             && may_use(key, it.member.max(1))
     };
-    key.measure == Measure::Failed && *worse <= better + forwarded && scene.events.iter().any(cuts)
+    // The sum has a client for each member, one that knows all, and perhaps a balancer.
+    let clients = if key.client.is_empty() { scene.members as u64 + 2 } else { 1 };
+    key.measure == Measure::Failed
+        && *worse <= better + clients * forwarded
+        && scene.events.iter().any(cuts)
 }
 
 fn damaged_member_refuses(
@@ -87,7 +104,8 @@ fn damaged_member_refuses(
     let is_covered = match key.measure {
         // Nobody can give the only member a copy.
         measure if scene.members == 1 => {
-            !matches!(measure, Measure::Unfounded | Measure::SecondOwners)
+            use Measure::{EarlyEnd, OldValues, SecondOwners, Unfounded};
+            !matches!(measure, Unfounded | SecondOwners | OldValues | EarlyEnd)
         }
         // A failed call waits until a later one succeeds. So the limit on the wait also limits the failures.
         Measure::Failed => true,
@@ -138,6 +156,17 @@ mod tests {
     }
 
     #[test]
+    fn only_a_leader_without_a_quorum_may_keep_silent_about_a_lease() {
+        let is_wanted = |members, hung, client| {
+            let (drawn, kind) = (Scene::draw(0), Kind::Stall(Files::Log));
+            let events = vec![Event { member: hung, kind, ..drawn.events[0] }];
+            row(&Scene { members, events, ..drawn }, &failures(client, "time to live")).is_some()
+        };
+        assert!(is_wanted(3, 0, "m0") && is_wanted(3, 0, "all"));
+        assert!(!is_wanted(3, 0, "m1") && !is_wanted(3, 1, "m0") && !is_wanted(1, 0, "m0"));
+    }
+
+    #[test]
     fn damage_excuses_a_late_recovery_only_for_the_time_of_one_copy() {
         let is_wanted = |megabits, ms| {
             let mut scene = Scene::draw(0);
@@ -165,5 +194,6 @@ mod tests {
         let is_wanted = |client, call| row(&scene, &failures(client, call)).is_some();
         assert!(is_wanted("m1", "put") && is_wanted("all", "put"));
         assert!(!is_wanted("m2", "put") && !is_wanted("m1", "lease"));
+        assert!(!is_wanted("all", "overwrite"));
     }
 }

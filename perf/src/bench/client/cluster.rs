@@ -97,6 +97,7 @@ impl Cluster {
                     .extend(compresses.then_some(("RAFTWIRE_PEER_COMPRESSION", "true")));
                 let is_far = load.distance.round_trip_us.is_some();
                 member.variables.extend(is_far.then_some(("RAFTWIRE_EARLY_COMMIT", "auto")));
+                member.start(&contender.as_member())?;
             }
             Ok(())
         };

@@ -37,8 +37,8 @@ impl Fault {
 
     pub(super) const fn event(self) -> Kind {
         match self {
-            Self::Kill => Kind::Restart { is_killed: true },
-            Self::Stop => Kind::Restart { is_killed: false },
+            Self::Kill => Kind::End { is_killed: true },
+            Self::Stop => Kind::End { is_killed: false },
             Self::Pause => Kind::Pause,
             Self::HungLog => Kind::Stall(Files::All),
             Self::SlowDisk => Kind::Slow { files: Files::All, sync_ms: 300, every: 1 },

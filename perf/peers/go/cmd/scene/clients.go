@@ -99,8 +99,10 @@ func (l *load) obey(o order) (err error) {
 		l.contend(o)
 	case "overwrite":
 		l.overwrite(o)
-	case "expire":
-		err = l.expire(ctx, o)
+	case "renew":
+		err = l.renewKey(ctx, o)
+	case "abandon":
+		err = l.abandonKey(ctx, o)
 	case "prepare":
 		err = prepareJob(ctx, client, o.Job)
 	case "job":

@@ -86,7 +86,7 @@ func (l *load) winOnce(o order, enter entry, hold func()) error {
 
 // overwrite puts a higher number with each attempt. It records a failed call if a put that it has given up replaces an answered one.
 func (l *load) overwrite(o order) {
-	oldValues := l.tally(o, "old value")
+	oldValues := l.tally(o, "overwrite")
 	l.tasks.Go(func() {
 		var sent, answered int
 		put := func(ctx context.Context, client *clientv3.Client) error {
