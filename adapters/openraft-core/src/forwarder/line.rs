@@ -343,6 +343,10 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
             (State::Ended(outcome), _) => outcome,
             (State::InRaft | State::Called(_), Some((target, _))) if !is_withdrawn => {
                 line.taken = line.taken.max(number);
+                // The oldest write tries a leader first, and its caller is the first to give up. So the others could wait for ever for an answer.
+                if line.refusal.take_if(|_| line.target.is_some()).is_some() {
+                    self.wake();
+                }
                 Outcome::Unanswered(target)
             }
             _ => Outcome::NotTaken(line.refusal.as_ref().map(|it| it.1.clone())),
