@@ -21,7 +21,6 @@ fn each_block_of_rust_is_a_part_of_a_compiled_file() {
         include_str!("../src/state.rs"),
         include_str!("../src/api.rs"),
         include_str!("../src/node.rs"),
-        include_str!("../../raft-rs-any/examples/guide.rs"),
         include_str!("../../switch-tests/src/openraft/node.rs"),
         include_str!("../../switch-tests/src/bin/raft_rs/main.rs"),
     ];

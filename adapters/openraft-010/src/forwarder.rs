@@ -10,9 +10,7 @@ use openraft::storage::RaftStateMachine;
 use openraft::type_config::alias::LogIdOf;
 use openraft::{Raft, ReadPolicy};
 use raftwire_openraft_core::BoxError;
-use raftwire_openraft_core::internal::{
-    Answers, BoxFuture, Local, NotWritten, ReadMark, STOPPED, Written,
-};
+use raftwire_openraft_core::internal::{Answers, BoxFuture, Local, NotWritten, STOPPED, Written};
 
 raftwire_openraft_core::define_forwarder!(Ten, RaftTypes);
 
@@ -112,10 +110,10 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Local<Ten<C>, C::R> for Own<C, S> {
         })
     }
 
-    fn applied(&self, mark: ReadMark<Ten<C>>) -> BoxFuture<'_, Option<()>> {
+    fn applied(&self, log_id: Option<LogIdOf<C>>) -> BoxFuture<'_, Option<()>> {
         let mut metrics = self.0.metrics();
         Box::pin(async move {
-            while !mark.is_reached(metrics.borrow_watched().last_applied.as_ref()) {
+            while metrics.borrow_watched().last_applied < log_id {
                 metrics.changed().await.ok()?;
             }
             Some(())

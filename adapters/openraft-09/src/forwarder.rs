@@ -6,9 +6,7 @@ use openraft::error::RaftError;
 use openraft::impls::OneshotResponder;
 use openraft::{LogId, Raft, ServerState};
 use raftwire_openraft_core::BoxError;
-use raftwire_openraft_core::internal::{
-    Answers, BoxFuture, Local, NotWritten, ReadMark, STOPPED, Written,
-};
+use raftwire_openraft_core::internal::{Answers, BoxFuture, Local, NotWritten, STOPPED, Written};
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use tokio::sync::Mutex;
 
@@ -121,10 +119,10 @@ impl<C: RaftTypes<Responder = OneshotResponder<C>>> Local<Nine<C>, C::R> for Own
         })
     }
 
-    fn applied(&self, mark: ReadMark<Nine<C>>) -> BoxFuture<'_, Option<()>> {
+    fn applied(&self, log_id: Option<LogId<C::NodeId>>) -> BoxFuture<'_, Option<()>> {
         let mut metrics = self.raft.metrics();
-        Box::pin(async move {
-            metrics.wait_for(|it| mark.is_reached(it.last_applied.as_ref())).await.ok().map(drop)
-        })
+        Box::pin(
+            async move { metrics.wait_for(|it| it.last_applied >= log_id).await.ok().map(drop) },
+        )
     }
 }

@@ -88,7 +88,6 @@ pub mod internal {
     pub use crate::host::groups::BoxFuture;
     pub use crate::mutex::lock;
     pub use crate::wire::append::{Append, Encoded, Outcome, Received};
-    pub use crate::wire::forwarded::ReadMark;
     pub use crate::wire::id::{NodeId, member_id};
     pub use crate::wire::release::{Content, Leader, Release};
     pub use crate::wire::{

@@ -7,7 +7,7 @@ use raftwire::raftpb::Head;
 use std::fmt::Debug;
 
 /// A build of raft-rs. Implement it only with [`declare_raft!`](crate::declare_raft).
-pub trait RaftCrate: Debug + Sized + Send + Sync + 'static {
+pub trait RaftCrate: Clone + Debug + Send + Sync + 'static {
     /// Its `eraftpb::Message`.
     type Message: Default + Send + 'static;
     /// Its `eraftpb::Entry`.

@@ -7,8 +7,8 @@ use crate::replicas::Replicas;
 use crate::{Drives, Input, RaftCrate, WireMessage};
 use raftwire::raftpb::{MessageType, RaftMessage};
 use raftwire::transport::{
-    Burst, MessageHandler, SendError, SentSnapshot, SnapshotBody, Transport, TransportConfig,
-    TransportError,
+    Burst, MessageHandler, PeerUrl, SendError, SentSnapshot, SnapshotBody, Transport,
+    TransportConfig, TransportError,
 };
 use raftwire::{GroupId, MemberId};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,6 +19,7 @@ use tokio::runtime::Handle;
 ///
 /// All clones are the same network, and any thread or task may send. Messages, losses and the outcomes of snapshots
 /// come back as [`Input`]s.
+#[derive(Clone)]
 pub struct Network<R: RaftCrate> {
     transport: Transport<WireMessage>,
     group: GroupId,
@@ -119,12 +120,8 @@ impl<R: RaftCrate> Network<R> {
         if config.id.0 == host {
             return Ok(());
         }
-        let mut url = address.to_string();
-        if !url.contains("://") {
-            url.insert_str(0, if config.has_tls() { "https://" } else { "http://" });
-        }
-        // tonic's `Uri` is printed with a slash at its end.
-        let url = url.trim_suffix('/').parse().map_err(|error| {
+        let address = address.to_string();
+        let url = PeerUrl::from_address(&address, config.has_tls()).map_err(|error| {
             let text = format!("invalid address \"{address}\" of node {host}: {error}");
             io::Error::new(io::ErrorKind::InvalidInput, text)
         })?;
@@ -259,18 +256,6 @@ impl<R: RaftCrate> Network<R> {
         self.runtime
             .spawn(async move { inbox.report_snapshot(replica, same.outcome().await.is_ok()) });
         Ok(sent)
-    }
-}
-
-impl<R: RaftCrate> Clone for Network<R> {
-    fn clone(&self) -> Self {
-        Self {
-            transport: self.transport.clone(),
-            group: self.group,
-            runtime: self.runtime.clone(),
-            inbox: self.inbox.clone(),
-            old: self.old.clone(),
-        }
     }
 }
 

@@ -20,7 +20,7 @@ use crate::group::link::Link;
 use crate::group::replica::Route;
 use crate::host::groups::{BoxFuture, Forwarded, OpenWrite};
 use crate::mutex::lock;
-use crate::wire::forwarded::{Answer, READ, ReadMark};
+use crate::wire::forwarded::{Answer, READ};
 use crate::wire::id::member;
 use crate::wire::release::Release;
 use bytes::{Bytes, BytesMut};
@@ -80,8 +80,11 @@ pub trait Local<R: Release, T>: Send + Sync {
     /// Waits until the raft has started or stopped, and returns the end of its log.
     fn last_log_id(&self) -> BoxFuture<'_, Option<R::LogId>>;
 
-    /// Waits until the applied entries reach `mark`. Returns `None` if the raft has stopped.
-    fn applied(&self, mark: ReadMark<R>) -> BoxFuture<'_, Option<()>>;
+    /// Waits until the last applied log id is at least `log_id`. Returns `None` if the raft has stopped.
+    ///
+    /// The leader may have named an entry that never commits, and the log of its successor may be shorter. Any entry of a later
+    /// leader has a greater log id, and follows all that was committed before the read.
+    fn applied(&self, log_id: Option<R::LogId>) -> BoxFuture<'_, Option<()>>;
 }
 
 /// The log id and the response of a command.
@@ -249,22 +252,16 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
     pub async fn ensure_linearizable(&self) -> Result<(), Error> {
         let start = Instant::now();
         let Shared { link, local, .. } = &*self.shared;
-        loop {
-            let (leader, answer) = self.ask_leader(start).await?;
-            let mark = link.codec.read_confirmed(answer);
-            let (count, has_log_id) = (mark.count, mark.log_id.is_some());
-            let applied = tokio::select! {
-                biased;
-                applied = timeout(self.left(start), local.applied(mark)) => applied,
-                // The answer has a number of entries but no log id. A new leader's log may stay shorter than that, so ask again.
-                Some(_) = async { local.leader(Some(&leader)).await }, if !has_log_id => continue,
-            };
-            return match applied {
-                Ok(applied) => applied.ok_or_else(Error::stopped),
-                Err(_) => Err(self.timed_out(format_args!(
-                    "this node has not applied the {count} entries of its leader, node {leader}"
-                ))),
-            };
+        let (leader, answer) = self.ask_leader(start).await?;
+        let count = answer.applied;
+        let log_id = link.codec.read_confirmed(answer).map_err(|error| {
+            Error::new(ErrorKind::Failed, &leader, format!("invalid answer: {error}"), false)
+        })?;
+        match timeout(self.left(start), local.applied(log_id)).await {
+            Ok(applied) => applied.ok_or_else(Error::stopped),
+            Err(_) => Err(self.timed_out(format_args!(
+                "this node has not applied the {count} entries of its leader, node {leader}"
+            ))),
         }
     }
 
@@ -418,11 +415,9 @@ impl<R: Release, T: Send + 'static> Forwarded for Shared<R, T> {
 
     fn read(&self) -> BoxFuture<'_, Bytes> {
         Box::pin(async move {
-            let answer = match self.restart.read(&*self.local).await {
-                Ok(log_id) => self.link.codec.confirmed(log_id.as_ref()),
-                Err(error) => Answer::refused(error.to_string(), false),
-            };
-            answer.into_bytes()
+            let read = self.restart.read(&*self.local).await;
+            let answer = read.and_then(|log_id| self.link.codec.confirmed(log_id.as_ref()));
+            answer.unwrap_or_else(|error| Answer::refused(error.to_string(), false)).into_bytes()
         })
     }
 }

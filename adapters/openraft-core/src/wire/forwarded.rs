@@ -24,7 +24,7 @@ pub(crate) struct Answer {
     log_id: Option<LogId>,
     #[prost(bytes = "bytes", tag = "4")]
     pub(crate) response: Bytes,
-    /// How many entries a node must apply before it reads.
+    /// How many entries a node must apply before it reads. Release 0.1.6 needs it.
     #[prost(uint64, tag = "5")]
     pub(crate) applied: u64,
 }
@@ -46,34 +46,16 @@ impl Answer {
     }
 }
 
-/// What a node must apply before it reads.
-#[doc(hidden)]
-#[derive(Debug)]
-pub struct ReadMark<R: Release> {
-    pub(crate) count: u64,
-    pub(crate) log_id: Option<R::LogId>,
-}
-
-impl<R: Release> ReadMark<R> {
-    /// Returns whether a node may read once it has applied this entry.
-    ///
-    /// The leader may have named an entry that never commits, and the log of its successor may be shorter. Any entry of a later
-    /// leader has a greater log id, and follows all that was committed before the read.
-    pub fn is_reached(&self, applied: Option<&R::LogId>) -> bool {
-        next_index::<R>(applied) >= self.count
-            || self.log_id.as_ref().is_some_and(|log_id| applied >= Some(log_id))
-    }
-}
-
 impl<R: Release> Codec<R> {
-    /// A read is also correct with only the number of entries. So it does not fail if the log id cannot be encoded or decoded.
-    pub(crate) fn confirmed(&self, log_id: Option<&R::LogId>) -> Answer {
-        let (applied, log_id) = (next_index::<R>(log_id), self.log_id(log_id).ok().flatten());
-        Answer { applied, log_id, ..Answer::default() }
+    pub(crate) fn confirmed(&self, log_id: Option<&R::LogId>) -> Result<Answer, BoxError> {
+        let (applied, log_id) = (next_index::<R>(log_id), self.log_id(log_id)?);
+        Ok(Answer { applied, log_id, ..Answer::default() })
     }
 
-    pub(crate) fn read_confirmed(&self, answer: Answer) -> ReadMark<R> {
-        ReadMark { count: answer.applied, log_id: self.read_log_id(answer.log_id).ok().flatten() }
+    /// Fails if the answer has only a number of entries. Without a log id, the read would not wait at all.
+    pub(crate) fn read_confirmed(&self, answer: Answer) -> Result<Option<R::LogId>, BoxError> {
+        (answer.log_id.is_some() || answer.applied == 0).ok_or("it has no log id")?;
+        self.read_log_id(answer.log_id)
     }
 
     pub(crate) fn written(&self, log_id: &R::LogId, response: Bytes) -> Result<Answer, BoxError> {

@@ -1,6 +1,6 @@
 //! Linearizable reads after a restart or a change of the leader, and under load.
 
-use super::cluster::{Node, group, heartbeat, host};
+use super::cluster::{group, heartbeat, host};
 use super::commands::WithoutClear;
 use super::simulated::{MS, cluster, cluster_with};
 use crate::adapter::{GroupId, Host, Serde};
@@ -39,18 +39,6 @@ async fn a_leader_that_restarts_alone_serves_reads() {
     assert_eq!(node.get("color").await.unwrap(), "blue");
 }
 
-/// Begins a read on the second node, and stops the leader while that read waits for entries.
-async fn read_while_the_leader_stops(nodes: &[Node]) {
-    let stopping = async {
-        sleep(100 * MS).await;
-        nodes[0].stop().await;
-        nodes[2].lead().await;
-        Instant::now()
-    };
-    let (read, elected) = tokio::join!(nodes[1].get("color"), stopping);
-    assert!(read.unwrap() == "blue" && elected.elapsed() < 1000 * MS);
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_read_succeeds_although_the_entries_of_its_leader_are_replaced() {
     // No follower takes a `Clear`, nor any entry after it.
@@ -72,18 +60,26 @@ async fn a_read_succeeds_although_the_entries_of_its_leader_are_replaced() {
     nodes[0].lead().await;
     let read = nodes[0].forwarder.clone().with_timeout(100 * MS).ensure_linearizable().await;
     assert!(read.unwrap_err().to_string().contains("has not applied"));
-    read_while_the_leader_stops(&nodes).await;
+
+    // The leader stops while a read on the second node waits for those entries.
+    let stopping = async {
+        sleep(100 * MS).await;
+        nodes[0].stop().await;
+        nodes[2].lead().await;
+        Instant::now()
+    };
+    let (read, elected) = tokio::join!(nodes[1].get("color"), stopping);
+    assert!(read.unwrap() == "blue" && elected.elapsed() < 1000 * MS);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_read_that_a_leader_of_0_1_5_has_confirmed_outlives_that_leader() {
-    let nodes = cluster(&Links::new(1000, MS), 3, Serde).await;
-    nodes[1..].iter().for_each(|node| node.raft.runtime_config().elect(false));
-    nodes[0].put("color", "blue").await;
+async fn a_read_fails_if_its_answer_has_no_log_id() {
+    let nodes = cluster(&Links::new(1000, MS), 2, Serde).await;
     // The answer has only the field `applied`, with 100 entries.
     let answer = |_| async { Ok(Bytes::from_static(&[5 << 3, 100])) };
     nodes[0].host.transport().answer_calls("raftwire.read", answer);
-    read_while_the_leader_stops(&nodes).await;
+    let error = nodes[1].forwarder.ensure_linearizable().await.unwrap_err();
+    assert!(error.to_string().contains("no log id"), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
