@@ -98,6 +98,12 @@ impl Detector {
         leader.heard_at = now;
     }
 
+    /// Returns the term of the last leader before `term`, if that one has been silent for an election timeout.
+    pub(super) fn silent_before(&self, term: u64) -> Option<u64> {
+        let leader = self.leaders.iter().find(|it| it.term < term)?;
+        (self.now - leader.heard_at >= self.election_ticks.into()).then_some(leader.term)
+    }
+
     /// Returns the term of an extra heartbeat that this member must send to all voters now.
     ///
     /// A deposed leader sends such heartbeats to show that it has only stalled. It sends one in each tick, because

@@ -12,15 +12,15 @@
 //!
 //! So etcd gets none of these fields. An answer also has [the follower's election timeout](super::trust).
 
+use super::Member;
 use super::detector::is_from_raftwire;
 use super::job::committed;
-use super::{Member, NodeError};
 use crate::config::{EarlyCommit, StartOptions};
 use crate::milestone::Milestone;
 use crate::state_machine::StateMachine;
 use raftwire::MemberId;
 use raftwire::raftpb::{Entry, Message, MessageType};
-use raftwire_raft::{Position, Stance};
+use raftwire_raft::Stance;
 use std::time::Duration;
 use tracing::info;
 
@@ -44,9 +44,6 @@ pub(super) struct Distance {
     /// The last marked heartbeat that this follower has got.
     heard: Option<Heard>,
     has_named_setting: bool,
-    /// The last entry that this member has recorded on disk as one that a follower may commit early.
-    /// `--force-new-cluster` keeps the log up to this entry.
-    noted: Position,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -73,7 +70,7 @@ impl Follower {
 }
 
 impl Distance {
-    pub(super) const fn new(options: &StartOptions, noted: Position) -> Self {
+    pub(super) const fn new(options: &StartOptions) -> Self {
         Self {
             setting: options.early_commit,
             has_plain_heartbeats: options.has_plain_heartbeats,
@@ -82,7 +79,6 @@ impl Distance {
             followers: Vec::new(),
             heard: None,
             has_named_setting: false,
-            noted,
         }
     }
 
@@ -172,7 +168,7 @@ impl<S: StateMachine> Member<S> {
             if reject && !is_on && !std::mem::replace(&mut distance.has_named_setting, true) {
                 info!(
                     "this member is far from its leader; in raftwire-etcd, RAFTWIRE_EARLY_COMMIT=auto on all members \
-                    shortens its writes, but changes the recovery from a lost majority"
+                    shortens its writes"
                 );
             }
         }
@@ -195,35 +191,13 @@ impl<S: StateMachine> Member<S> {
     }
 
     /// Lets a leader vouch for the stored entries of far followers. Call it before its messages leave.
-    pub(super) fn vouch(&mut self) -> Result<(), NodeError> {
+    pub(super) fn vouch(&mut self) {
         let machine = &*self.machine;
         let may_be_early =
             |entry: &Entry| committed(entry).request.is_some_and(|it| machine.may_commit_early(it));
         if self.raft.vouch(may_be_early).is_some() {
             (self.observe)(Milestone::Vouches);
         }
-        // A client may learn of these entries before this member does. So a forced start must keep them.
-        let Some(vouched) = self.unnoted_vouch() else { return Ok(()) };
-        self.distance.noted = vouched;
-        self.note_in_witness(vouched.index)
-    }
-
-    /// Returns the last stored entry that the leader has vouched for, unless it is committed or noted.
-    pub(super) fn unnoted_vouch(&self) -> Option<Position> {
-        let (index, term, noted) =
-            (self.raft.last_vouched(), self.raft.term(), self.distance.noted);
-        (index > self.raft.log().committed() && (term, index) > (noted.term, noted.index))
-            .then_some(Position { index, term })
-    }
-
-    /// Returns the last entry that a [forced start](super::force) would keep, or `None` without early commits.
-    pub(crate) fn forced_end(&self) -> Option<Position> {
-        let (log, noted) = (self.raft.log(), self.distance.noted);
-        let vouched =
-            log.range(log.committed() + 1..=noted.index).rfind(|it| it.term == noted.term);
-        let index = vouched.map_or_else(|| log.committed(), |entry| entry.index);
-        let term = log.term(index).filter(|_| self.distance.setting != EarlyCommit::Off)?;
-        Some(Position { index, term })
     }
 }
 
@@ -232,10 +206,7 @@ mod tests {
     use super::*;
 
     fn distance(early_commit: EarlyCommit) -> Distance {
-        Distance::new(
-            &StartOptions { early_commit, ..StartOptions::default() },
-            Position::default(),
-        )
+        Distance::new(&StartOptions { early_commit, ..StartOptions::default() })
     }
 
     /// Returns the stance of a follower after answers that took these times.

@@ -135,7 +135,9 @@ pub enum ProposeError {
 pub enum Loss {
     /// Another member was the leader, and has handed over.
     Handover,
-    /// The leader has failed, or this member was the leader and was replaced.
+    /// Another member was the leader, and has fallen silent. This member sent the request at most two election timeouts ago.
+    Recent,
+    /// The request is older, or this member was replaced as the leader or was cut off with its leader.
     Failure,
 }
 

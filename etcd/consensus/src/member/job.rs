@@ -126,9 +126,8 @@ impl<S: StateMachine> Job<S> {
         matches!(&self.0, JobKind::Apply { batch, .. } if !batch.further.is_empty())
     }
 
-    /// Returns whether the job writes a snapshot of this member.
-    #[must_use]
-    pub fn is_save(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn is_save(&self) -> bool {
         matches!(self.0, JobKind::Save { .. })
     }
 

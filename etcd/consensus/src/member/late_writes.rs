@@ -1,17 +1,13 @@
 //! Decides when the member makes the writes that no client waits for. Their times do not depend on the tick.
 //!
-//! The log makes an entry durable. A commit of the state machine only shortens the next start, so the state machine
-//! says when it wants one. The commit index normally reaches the disk with the next entries. If none follow, it gets
+//! The log makes an entry durable. The state machine says when it wants a commit, which shortens the next start
+//! and brings a copy of its file up to date. The commit index normally reaches the disk with the next entries. If none follow, it gets
 //! a write of its own. Otherwise etcd's `--force-new-cluster` would drop the entries after the stored commit index.
 //!
-//! With a few steady writes in each second, that would double the syncs of the log. So the member then notes the index
-//! in the log's witness, which needs no sync, and waits longer for the next entries.
-//!
-//! A member also writes to the witness which entries a follower [may commit early](super::distance).
-//! If the member has not committed one after [`VOUCHED_DELAY`], it syncs the witness.
-//! A follower may have answered that write. After a disaster, the witness shows the operator which member has it.
+//! With a few steady writes in each second, that would double the syncs of the log. So the member then waits longer for
+//! the next entries.
 
-use super::{Member, NodeError};
+use super::Member;
 use crate::state_machine::{CommitWaits, StateMachine};
 use std::time::Duration;
 
@@ -21,8 +17,6 @@ const INDEX_DELAY: Duration = Duration::from_millis(50);
 const STEADY_DELAY: Duration = Duration::from_millis(300);
 /// Writes are steady after this many pauses between the two delays. Each shorter pause counts against that.
 const STEADY_PAUSES: u32 = 5;
-/// The witness gets a sync if this member has noted a vouched entry, and has still not committed it after this time.
-const VOUCHED_DELAY: Duration = Duration::from_millis(200);
 
 /// All times count from the start of the member.
 #[derive(Debug, Default)]
@@ -36,15 +30,10 @@ pub(super) struct LateWrites {
 
 #[derive(Debug, Default)]
 struct LateIndex {
-    /// The commit index in the log, and that in its witness.
+    /// The commit index in the log.
     synced: u64,
-    noted: u64,
     /// When the log needs a sync, if raft's commit index is above `synced`.
     due: Option<Duration>,
-    /// The index that the witness named when this member last synced it.
-    synced_note: u64,
-    /// A noted entry that is not committed, and when the witness needs a sync because of it.
-    vouched: Option<(u64, Duration)>,
     /// When entries were last written.
     written_at: Duration,
     steady_pauses: u32,
@@ -75,22 +64,6 @@ impl LateWrites {
         self.index.due.is_some_and(|due| due <= self.now)
     }
 
-    /// Returns whether the witness needs a note of the commit index `committed`.
-    pub(super) fn is_note_due(&self, committed: u64) -> bool {
-        self.index.is_steady() && committed > self.index.synced.max(self.index.noted)
-    }
-
-    /// Returns whether the witness needs a sync. Without the sync, a power loss could erase the record of an answered write.
-    pub(super) fn is_note_sync_due(&self) -> bool {
-        self.index.vouched.is_some_and(|(_, due)| due <= self.now)
-    }
-
-    /// Notes that the log gets a new entry at `index`. It may replace one that a leader has vouched for.
-    pub(super) fn replace_entry(&mut self, index: u64) {
-        self.index.noted = self.index.noted.min(index - 1);
-        self.index.synced_note = self.index.synced_note.min(index - 1);
-    }
-
     /// Notes a sync of the log. `has_entries` is false if only the commit index has caused it.
     pub(super) fn synced_log(&mut self, committed: u64, has_entries: bool) {
         let index = &mut self.index;
@@ -111,10 +84,6 @@ impl LateWrites {
         if committed > index.synced && index.due.is_none() {
             let delay = if index.is_steady() { STEADY_DELAY } else { INDEX_DELAY };
             index.due = Some(now.saturating_add(delay));
-        }
-        index.vouched.take_if(|(entry, _)| *entry <= committed);
-        if index.noted > committed.max(index.synced_note) && index.vouched.is_none() {
-            index.vouched = Some((index.noted, now.saturating_add(VOUCHED_DELAY)));
         }
         if std::mem::replace(&mut state.applied, applied) != applied {
             state.first_at.get_or_insert(now);
@@ -142,7 +111,7 @@ impl<S: StateMachine> Member<S> {
     /// Returns when [`set_time`](Self::set_time) is needed at the latest. An idle member returns `None`.
     pub(crate) fn next_late_write(&self) -> Option<Duration> {
         let LateWrites { index, state, .. } = &self.late_writes;
-        [index.due, index.vouched.map(|(_, due)| due), state.due].into_iter().flatten().min()
+        [index.due, state.due].into_iter().flatten().min()
     }
 
     pub(super) fn tick_late_writes(&mut self) {
@@ -152,26 +121,6 @@ impl<S: StateMachine> Member<S> {
             let now = late.now.saturating_add(self.config.tick);
             late.advance(now, self.raft.log().committed(), self.applied.index);
         }
-    }
-
-    /// Notes the commit index in the log's witness, and syncs the witness, if these are due.
-    pub(super) fn note_commit(&mut self) -> Result<(), NodeError> {
-        let index = self.raft.log().committed();
-        if self.late_writes.is_note_due(index) {
-            self.note_in_witness(index)?;
-        }
-        if self.late_writes.is_note_sync_due() {
-            self.wal.sync_note()?;
-            let late = &mut self.late_writes.index;
-            (late.synced_note, late.vouched) = (late.noted, None);
-        }
-        Ok(())
-    }
-
-    /// Notes that a client may have got an answer for the entries up to `index`.
-    pub(super) fn note_in_witness(&mut self, index: u64) -> Result<(), NodeError> {
-        self.late_writes.index.noted = index;
-        Ok(self.wal.note_commit(index, self.raft.log().term(index).unwrap_or(0))?)
     }
 
     /// Returns whether the state machine wants a commit now.
@@ -211,7 +160,7 @@ mod tests {
         for (index, pause) in (1..).zip(pauses_ms) {
             late.synced_log(index - 1, true);
             late.advance(now, index, 0);
-            assert!(late.is_note_due(index) || late.index.due == Some(now + INDEX_DELAY));
+            assert!(late.index.is_steady() || late.index.due == Some(now + INDEX_DELAY));
             now += Duration::from_millis(*pause);
             late.advance(now, index, 0);
             if late.is_index_due() {

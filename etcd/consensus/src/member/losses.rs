@@ -58,17 +58,24 @@ pub(crate) struct ClosedTerms {
     first_open: u64,
     installed: Position,
     handed_over: u64,
+    /// The term of a leader that has fallen silent. A member that was cut off with its leader has heard it for longer.
+    silent: Option<u64>,
 }
 
 impl ClosedTerms {
     /// Returns the answer for a proposal that has got no outcome, unless one may still come.
     ///
     /// [`ProposeError::Lost`] means that it never takes effect. After [`ProposeError::Timeout`] it may have.
-    pub(crate) fn verdict(&self, ticket: Ticket) -> Option<ProposeError> {
+    pub(crate) fn verdict(&self, ticket: Ticket, is_recent: bool) -> Option<ProposeError> {
         let may_be_in_snapshot =
             self.installed.index != ticket.installed_index && self.installed.term >= ticket.term;
-        let is_handover = !ticket.is_leader && ticket.term == self.handed_over;
-        let loss = if is_handover { Loss::Handover } else { Loss::Failure };
+        let loss = match ticket {
+            Ticket { is_leader: false, term, .. } if term == self.handed_over => Loss::Handover,
+            Ticket { is_leader: false, term, .. } if is_recent && self.silent == Some(term) => {
+                Loss::Recent
+            }
+            _ => Loss::Failure,
+        };
         let error =
             if may_be_in_snapshot { ProposeError::Timeout } else { ProposeError::Lost(loss) };
         (ticket.term < self.first_open).then_some(error)
@@ -94,6 +101,7 @@ impl<S: StateMachine> Member<S> {
             first_open: self.applied.term,
             installed,
             handed_over,
+            silent: self.detector.silent_before(self.applied.term),
         })
     }
 }
@@ -107,7 +115,7 @@ mod tests {
         let ticket = Ticket { term: 5, is_leader: false, installed_index: 100 };
         let verdict = |first_open, index, term| {
             let installed = Position { index, term };
-            ClosedTerms { first_open, installed, handed_over: 0 }.verdict(ticket)
+            ClosedTerms { first_open, installed, ..ClosedTerms::default() }.verdict(ticket, false)
         };
         assert_eq!([verdict(5, 100, 5), verdict(5, 200, 5)], [None; 2]);
         // The snapshot was installed before the proposal, or ends before its term.

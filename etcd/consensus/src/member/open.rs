@@ -146,8 +146,7 @@ impl<S: StateMachine> Member<S> {
         let mut applied = applied.rev().filter_map(|it| raft.log().entry(it));
         let unreplayable = applied.find(cannot_replay).map_or(0, |entry| entry.index);
         let known: Vec<_> = members.iter().map(|(id, known)| (id, known.urls.clone())).collect();
-        let (index, term) = wal.noted_commit()?.unwrap_or_default();
-        let distance = Distance::new(options, Position { index, term });
+        let distance = Distance::new(options);
         let mut member = Self {
             late_writes: LateWrites::new(raft.log().committed()),
             raft,

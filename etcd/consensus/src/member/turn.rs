@@ -49,7 +49,6 @@ impl<S: StateMachine> Member<S> {
                     self.machine.foresee(committed(entry));
                 }
                 self.replayed = self.replayed.min(entry.index - 1);
-                self.late_writes.replace_entry(entry.index);
                 self.wal.append(Message::entry(entry));
             }
             // A commit index alone causes no write yet: after a crash the member learns it again.
@@ -63,8 +62,7 @@ impl<S: StateMachine> Member<S> {
         } else if self.late_writes.is_index_due() {
             self.sync_log(false)?;
         }
-        self.note_commit()?;
-        self.vouch()?;
+        self.vouch();
         self.send_all(send);
         self.recorder.ack_queued();
         Ok(())

@@ -11,7 +11,7 @@ use crate::trace::Recorder;
 use bytes::{Bytes, BytesMut};
 use raftwire::MemberId;
 use raftwire::raftpb::{Entry, Message, MessageType};
-use raftwire_raft::{Position, Progress};
+use raftwire_raft::Progress;
 use raftwire_storage::snap::ReceivedState;
 use std::collections::VecDeque;
 use std::task::{Context, Poll, Waker};
@@ -181,7 +181,6 @@ pub(super) struct Mailbox<S: StateMachine> {
     /// The tick until which the current election may take, or 0. It changes only while `status` is locked.
     pub(super) election_end: AtomicU64,
     pub(super) is_far_from_leader: AtomicBool,
-    pub(super) forced_end: watch::Sender<Option<Position>>,
     pub(super) confirmation: watch::Sender<Option<Confirmation<Instant>>>,
     /// Whether a client may know of entries that this member has not applied.
     pub(super) has_backlog: AtomicBool,
@@ -220,7 +219,6 @@ impl<S: StateMachine> Mailbox<S> {
             ticks: AtomicU64::new(0),
             election_end: AtomicU64::new(0),
             is_far_from_leader: AtomicBool::new(false),
-            forced_end: watch::Sender::new(member.forced_end()),
             confirmation: watch::Sender::new(None),
             has_backlog: AtomicBool::new(true),
             broken_link: Notify::new(),

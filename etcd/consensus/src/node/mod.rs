@@ -39,7 +39,6 @@ use prometheus::Registry;
 use raftwire::MemberId;
 use raftwire::raftpb::Message;
 use raftwire::transport::{Driver, Listener, Transport, TransportConfig, TransportError};
-use raftwire_raft::Position;
 use raftwire_raft::Progress;
 use raftwire_storage::disk::Disk;
 use std::io;
@@ -252,12 +251,6 @@ impl<S: StateMachine> Node<S> {
     #[must_use]
     pub fn is_far_from_leader(&self) -> bool {
         self.mailbox().is_far_from_leader.load(Ordering::Relaxed)
-    }
-
-    /// Returns the last entry that a forced start would have kept at the last tick, or `None` without early commits.
-    #[must_use]
-    pub fn forced_end(&self) -> Option<Position> {
-        *self.mailbox().forced_end.borrow()
     }
 
     /// Changes the members of the cluster, and waits until this member has applied the change.

@@ -339,7 +339,9 @@ impl<S: StateMachine> NodeLoop<S> {
             drop(waiters);
             // The clients of lost proposals look for the new leader in the status.
             self.publish_status();
-            self.member.metrics.failed_proposals.inc_by(self.waiters.lock().close(closed));
+            let recent_ticks = 2 * u64::from(self.config.election_ticks);
+            let failed = self.waiters.lock().close(closed, recent_ticks);
+            self.member.metrics.failed_proposals.inc_by(failed);
         }
     }
 
@@ -480,9 +482,6 @@ impl<S: StateMachine> NodeLoop<S> {
         let last_tick = std::mem::replace(&mut *self.mailbox.last_tick(), Instant::now());
         self.member.update_metrics(last_tick.elapsed());
         self.mailbox.is_far_from_leader.store(self.member.is_far_from_leader(), Ordering::Relaxed);
-        if let Some(end) = self.member.forced_end() {
-            self.mailbox.forced_end.send_replace(Some(end));
-        }
         if self.member.is_removed() {
             self.removed_ticks += 1;
             if self.removed_ticks > self.config.ticks_in(REMOVED_TIME) {

@@ -3,7 +3,7 @@
 //! Waking a task of another thread takes a system call. So the loop collects the answers of a turn, and
 //! wakes one task on the clients' runtime, which passes them on.
 
-use crate::member::{ClosedTerms, ProposeError, ReadError, Ticket};
+use crate::member::{ClosedTerms, Loss, ProposeError, ReadError, Ticket};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::runtime::Handle;
@@ -146,13 +146,16 @@ impl<O: Send + 'static> Waiters<O> {
         self.closed == closed
     }
 
-    /// Answers the proposals of closed terms. Returns the number of requests whose effect is unknown.
-    pub(super) fn close(&mut self, closed: ClosedTerms) -> u64 {
+    /// Answers the proposals of closed terms. Returns how many of them fail.
+    ///
+    /// A proposal is [recent](Loss::Recent) if it has waited for at most `recent_ticks`.
+    pub(super) fn close(&mut self, closed: ClosedTerms, recent_ticks: u64) -> u64 {
         self.closed = closed;
-        self.changes.close(closed);
-        let unproven = self.proposals.close(closed);
+        let recent = self.now_ticks.saturating_sub(recent_ticks);
+        self.changes.close(closed, recent);
+        let failed = self.proposals.close(closed, recent);
         self.send_answers();
-        unproven
+        failed
     }
 
     /// Adds a tick, and answers the clients that have waited too long. Returns how many proposals did.
@@ -203,19 +206,23 @@ impl<T> WaiterMap<T> {
 }
 
 impl<T> WaiterMap<Result<T, ProposeError>> {
-    fn close(&mut self, closed: ClosedTerms) -> u64 {
+    fn close(&mut self, closed: ClosedTerms, recent: u64) -> u64 {
         let verdicts = self.waiting.iter();
-        let verdicts =
-            verdicts.filter_map(|(id, (since, _))| Some((*id, closed.verdict(since.ticket)?)));
+        let verdicts = verdicts.filter_map(|(id, (since, _))| {
+            Some((*id, closed.verdict(since.ticket, since.ticks >= recent)?))
+        });
         let mut verdicts: Vec<_> = verdicts.collect();
         // The oldest request is proposed again first.
         verdicts.sort_unstable_by_key(|(request, _)| *request);
-        let mut unproven = 0;
+        let mut failed = 0;
         for (request, verdict) in verdicts {
-            unproven += u64::from(verdict == ProposeError::Timeout);
+            failed += u64::from(matches!(
+                verdict,
+                ProposeError::Timeout | ProposeError::Lost(Loss::Failure)
+            ));
             self.answer(request, Err(verdict));
         }
-        unproven
+        failed
     }
 }
 

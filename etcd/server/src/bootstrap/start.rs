@@ -253,11 +253,6 @@ pub(super) fn raise_file_limit() {
 /// Publishes the member, and then serves clients. Returns only after an error.
 async fn serve(config: &Config, assembly: &Assembly, ports: &mut Ports) -> Result<(), StartError> {
     let Assembly { member, others, .. } = assembly;
-    // Without a quorum the member answers no call. An operator then needs this line to choose among the survivors.
-    match member.server.node.forced_end() {
-        Some(end) => info!("a forced start keeps term {} index {}", end.term, end.index),
-        None => info!("a forced start keeps at least index {}", member.status().commit),
-    }
     check_initially(member, others).await?;
     info!("local-member-id" = %member.id, "now serving peer/client/metrics");
     let (name, client_urls) = (config.name.clone(), config.advertise_client_urls.clone());

@@ -37,7 +37,7 @@ pub(crate) struct Budgets {
     ///
     /// A leader with 128 MiB of entries in memory drops forwarded requests, and their clients would time out.
     pub(super) large_bytes: Allowance,
-    /// Limits the bytes of the lost requests that the member sends to the next leader after a handover.
+    /// Limits the bytes of the lost requests that the member sends to the next leader.
     ///
     /// Without this limit, the repeated requests could fill a slow link, and new requests would time out.
     /// etcd needs no such limit, because it never repeats a request.

@@ -1,10 +1,12 @@
 //! Passes the requests of clients to the log.
 //!
-//! A request waits for a leader, as in etcd. If it is lost with a failed leader, it fails: this member may have been cut off
-//! too, and not have heard its client leave. A repeat could then undo a newer write of that client.
+//! A request waits for a leader, as in etcd. A follower may give a lost request to the next leader:
 //!
-//! The member repeats a request only after a handover. A sick leader hands over by itself, while a leader of etcd would
-//! stay and commit the request.
+//! | the request was lost | the next leader gets it | reason |
+//! |---|---|---|
+//! | in a handover | always | a sick leader hands over where etcd would keep the request |
+//! | with a leader that has just fallen silent | if it fits into a small budget | a paused leader of etcd passes it on when it wakes up. But a burst may have caused the election |
+//! | in any other way | never | this member may have been cut off, and not have heard its client leave. A repeat could undo a newer write |
 
 use super::budget::{Allowance, Permit};
 use super::handle::Member;
@@ -27,7 +29,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(10);
 /// What happens to a request that is lost with its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OnLoss {
-    /// After a handover, the next leader gets the request.
+    /// The next leader may get the request.
     Repeat,
     /// The request fails, as in etcd.
     Fail,
@@ -50,6 +52,8 @@ impl<'a> Repeat<'a> {
         let Self { budget, bytes } = self;
         match loss {
             Loss::Failure => None,
+            Loss::Recent if bytes > budget.size as usize => None,
+            Loss::Recent => budget.try_take(bytes),
             // Only a large request has a task of its own, in which it may wait for a permit.
             Loss::Handover if bytes < LARGE_BYTES => budget.try_take(0),
             Loss::Handover => budget.take(bytes).await,

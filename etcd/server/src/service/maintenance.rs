@@ -15,7 +15,7 @@ use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use raftwire::MemberId;
-use raftwire_consensus::Role;
+use raftwire_consensus::{Role, Status};
 use std::io::{self, Read};
 use std::iter;
 use std::sync::Arc;
@@ -55,11 +55,6 @@ impl Maintenance {
                 format!("memberID:{member_id} alarm:{}", alarm_name(alarm))
             },
         ));
-        // With early commits, the commit index does not tell which survivor has all answered writes.
-        let end = self.member.server.node.forced_end().filter(|_| status.leader.is_none());
-        errors.extend(
-            end.map(|it| format!("a forced start keeps term {} index {}", it.term, it.index)),
-        );
         let downgrade = self.member.cluster().downgrade.clone();
         Ok(StatusResponse {
             header: self.member.current_header(),
@@ -146,12 +141,10 @@ impl Maintenance {
         })
     }
 
-    /// Lets a leader apply the writes that a follower has answered early. Gives up if no quorum answers.
-    async fn await_early_commits(&self) {
+    /// Applies the writes that a follower may have answered early. Returns `false` if they are not committed in time.
+    async fn await_early_commits(&self) -> bool {
         let node = &self.member.server.node;
-        if node.forced_end().is_some() && node.with_status(|status| status.role == Role::Leader) {
-            let _ = timeout(node.config().election_timeout(), node.read()).await;
-        }
+        timeout(node.config().election_timeout(), node.read_locally()).await.is_ok()
     }
 
     pub(super) async fn move_leader(
@@ -181,11 +174,10 @@ impl Maintenance {
     ) -> Result<impl Stream<Item = Result<SnapshotResponse, Error>> + use<>, Error> {
         defragment::await_end(&self.defragmenting).await;
         self.member.check_sound()?;
-        let end = self.member.server.node.forced_end();
-        self.await_early_commits().await;
-        if end.is_some_and(|end| end.index > self.member.status().commit) {
+        let has_tail = |it: &Status| it.leader.is_none() && it.last_index > it.commit;
+        if !self.await_early_commits().await || self.member.server.node.with_status(has_tail) {
             warn!(
-                "this backup may lack writes that a follower has committed early; \
+                "this backup may lack writes that another member has answered; \
                 if the majority is lost, start with --force-new-cluster and take another backup"
             );
         }

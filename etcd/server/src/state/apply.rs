@@ -353,9 +353,7 @@ impl State {
             }
             Ok::<_, Error>(())
         })?;
-        if change.may_take_rights() {
-            self.watch_streams.review(&self.cluster().auth, None);
-        }
+        self.watch_streams.review(&self.cluster().auth, None);
         Ok(())
     }
 

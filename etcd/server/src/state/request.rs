@@ -177,7 +177,7 @@ impl From<Operation> for Proposal {
     }
 }
 
-/// Returns whether a request has a range of keys, which may be large, or many parts, or a password to hash.
+/// Returns whether a request has a range of keys, which may be large, or many parts, or changes users.
 ///
 /// The functions say whether a revocation may be slow, and the check of the rights for a put.
 pub(super) fn is_slow_with(
@@ -187,7 +187,6 @@ pub(super) fn is_slow_with(
 ) -> bool {
     /// Each part may read a value from the file.
     const FAST_PARTS_MAX: usize = 256;
-    const PLAIN_PASSWORD: u64 = 2;
     // This does not look at a put, because the operation is the first field. Only a tag above that of the header
     // may come after it.
     let mut fields = fields(request).flatten().filter(|field| field.tag != u64::from(HEADER));
@@ -200,14 +199,8 @@ pub(super) fn is_slow_with(
         tags::TXN => TxnSize::of(operation)
             .is_ok_and(|size| size.has_range || size.parts > FAST_PARTS_MAX || checks_many()),
         tags::LEASE_REVOKE => revokes_many(),
-        tags::ADD_USER | tags::CHANGE_PASSWORD => has_bytes(operation, PLAIN_PASSWORD),
-        // After these changes, the member checks the rights of all watches.
-        tags::ENABLE
-        | tags::DELETE_USER
-        | tags::REVOKE_ROLE
-        | tags::DELETE_ROLE
-        | tags::GRANT_PERMISSION
-        | tags::REVOKE_PERMISSION => true,
+        // A change of users may hash a password, and the member then checks the rights of all watches.
+        tags::ENABLE | tags::DISABLE | tags::ADD_USER..=tags::REVOKE_PERMISSION => true,
         _ => false,
     }
 }

@@ -41,6 +41,14 @@ pub(crate) fn times_told(host: u8, text: &str) -> usize {
     LINES.with(|lines| lines.iter().filter(|it| it.0 == host && it.1.contains(text)).count())
 }
 
+/// Returns what follows a text in the last log line of a member that contains it.
+pub(crate) fn told_after(host: u8, text: &str) -> Option<String> {
+    LINES.with(|lines| {
+        let mut own = lines.iter().rev().filter(|it| it.0 == host);
+        own.find_map(|it| Some(it.1.split_once(text)?.1.to_owned()))
+    })
+}
+
 pub(crate) fn pass() {
     note(0, "END", format_args!("the fingerprint is {:016x}", scheduler::fingerprint(&[])));
     let mut counts = counts::take();

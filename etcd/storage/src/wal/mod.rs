@@ -57,7 +57,7 @@
 //!
 //! - The witness is older than the lost records. It is missing or damaged, another program wrote
 //!   them, or the machine crashed before the system wrote the witness to the disk. The log itself
-//!   syncs the witness only for a new segment, on request, and when it is closed.
+//!   syncs the witness only for a new segment, and when it is closed.
 //! - No batch with an entry and a hard state is left between the damage and a later batch.
 //!
 //! # Replaced entries

@@ -2,14 +2,12 @@
 //!
 //! ```text
 //! sequence of the segment: u64 | offset: u64 | CRC-32C of the log's metadata and of these: u32 | birth: u64
-//! committed index: u64 | its term: u64 | CRC-32C of the log's metadata and of these: u32
 //! ```
 //!
 //! `birth` is when the file itself was created, or 0 if that is unknown. A copy of the file has another one.
-//! The second line is optional. It names an entry that is committed, or that a follower may have committed early.
-//! The entry's index may be higher than the commit index in the log.
+//! The file may be longer, because release 0.1.6 wrote 20 more bytes.
 //!
-//! The log writes the first line after each batch is durable, and does not wait for the disk. So the witness
+//! The log writes the witness after each batch is durable, and does not wait for the disk. So the witness
 //! may be behind the log, also after etcd has continued the log. It is never ahead of an intact log.
 //! A witness that is missing, damaged or of another log says nothing.
 
@@ -25,9 +23,6 @@ pub const WITNESS_NAME: &str = "0-raftwire-durable.tmp";
 
 /// The size of a note, which ends with its CRC.
 const WITNESS_BYTES: usize = 20;
-
-/// Where the note of a committed or vouched entry begins.
-const COMMIT_OFFSET: u64 = WITNESS_BYTES as u64 + 8;
 
 /// A place in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,12 +57,7 @@ impl Witness {
 
     /// Notes that the log is durable up to `end`.
     pub(super) fn note(&mut self, end: Place) -> Result<(), DiskError> {
-        self.file.write_at(&encode(self.owner, (end.sequence, end.offset)), 0)
-    }
-
-    /// Notes the index and the term of an entry that is committed or vouched for.
-    pub(super) fn note_commit(&mut self, entry: (u64, u64)) -> Result<(), DiskError> {
-        self.file.write_at(&encode(self.owner, entry), COMMIT_OFFSET)
+        self.file.write_at(&encode(self.owner, end), 0)
     }
 
     /// Makes the last note durable.
@@ -82,29 +72,9 @@ pub(super) fn read(
     dir: &Path,
     metadata: &[u8],
 ) -> Result<Option<Place>, DiskError> {
-    Ok(read_note(disk, dir, metadata, 0)?.map(|(sequence, offset)| Place { sequence, offset }))
-}
-
-/// Returns the index and the term of the noted entry, if there is one.
-///
-/// The entry is committed, or only vouched for.
-pub(super) fn read_commit(
-    disk: &dyn Disk,
-    dir: &Path,
-    metadata: &[u8],
-) -> Result<Option<(u64, u64)>, DiskError> {
-    read_note(disk, dir, metadata, COMMIT_OFFSET)
-}
-
-fn read_note(
-    disk: &dyn Disk,
-    dir: &Path,
-    metadata: &[u8],
-    offset: u64,
-) -> Result<Option<(u64, u64)>, DiskError> {
     match disk.open_to_read(&dir.join(WITNESS_NAME)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        file => Ok(decode(crc32c::crc32c(metadata), &file?.read_at(offset, WITNESS_BYTES)?)),
+        file => Ok(decode(crc32c::crc32c(metadata), &file?.read_at(0, WITNESS_BYTES)?)),
     }
 }
 
@@ -116,19 +86,20 @@ pub(super) fn is_copy(disk: &dyn Disk, dir: &Path) -> bool {
     noted != 0 && ![0, noted].contains(&file.birth())
 }
 
-fn encode(owner: u32, (first, second): (u64, u64)) -> [u8; WITNESS_BYTES] {
+fn encode(owner: u32, Place { sequence, offset }: Place) -> [u8; WITNESS_BYTES] {
     let mut bytes = [0; WITNESS_BYTES];
-    bytes[..8].copy_from_slice(&first.to_le_bytes());
-    bytes[8..16].copy_from_slice(&second.to_le_bytes());
+    bytes[..8].copy_from_slice(&sequence.to_le_bytes());
+    bytes[8..16].copy_from_slice(&offset.to_le_bytes());
     let crc = crc32c::crc32c_append(owner, &bytes[..16]);
     bytes[16..].copy_from_slice(&crc.to_le_bytes());
     bytes
 }
 
-fn decode(owner: u32, bytes: &[u8]) -> Option<(u64, u64)> {
-    let (first, rest) = bytes.split_first_chunk()?;
-    let note = (u64::from_le_bytes(*first), u64::from_le_bytes(*rest.first_chunk()?));
-    (encode(owner, note) == bytes).then_some(note)
+fn decode(owner: u32, bytes: &[u8]) -> Option<Place> {
+    let (sequence, rest) = bytes.split_first_chunk()?;
+    let [sequence, offset] = [sequence, rest.first_chunk()?].map(|it| u64::from_le_bytes(*it));
+    let end = Place { sequence, offset };
+    (encode(owner, end) == bytes).then_some(end)
 }
 
 #[cfg(test)]
@@ -137,7 +108,7 @@ mod tests {
 
     #[test]
     fn a_damaged_or_foreign_witness_says_nothing() {
-        let end = (3, 4096);
+        let end = Place { sequence: 3, offset: 4096 };
         let bytes = encode(7, end);
         assert_eq!((decode(7, &bytes), decode(8, &bytes)), (Some(end), None));
         for bit in 0..8 * WITNESS_BYTES {

@@ -8,7 +8,7 @@ use super::marks::{EntryRead, Mark, Marks};
 use super::record::{EncodedFields, RecordKind, SnapshotRecord};
 use super::segment::{Segment, SegmentName};
 use super::spare::Spares;
-use super::witness::{self, Place, Witness};
+use super::witness::{Place, Witness};
 use super::zeros::Zeros;
 use crate::disk::{Disk, DiskError};
 use bytes::Bytes;
@@ -123,36 +123,6 @@ impl Wal {
         self.note_end()?;
         // After an accepted loss, a crash must not bring the older note back.
         Ok(self.sync_witness()?)
-    }
-
-    /// Notes a committed entry in the witness. The note survives a kill, but not always a loss of power.
-    ///
-    /// # Errors
-    ///
-    /// [`WalError::Failed`]. All later calls return the same error.
-    pub fn note_commit(&mut self, index: u64, term: u64) -> Result<(), WalError> {
-        self.check()?;
-        let noted = self.witness.as_mut().map_or(Ok(()), |it| it.note_commit((index, term)));
-        noted.map_err(|error| self.fail(error))
-    }
-
-    /// Makes the last [`note_commit`](Self::note_commit) survive a loss of power.
-    ///
-    /// # Errors
-    ///
-    /// [`WalError::Failed`]. All later calls return the same error.
-    pub fn sync_note(&mut self) -> Result<(), WalError> {
-        self.check()?;
-        self.sync_witness().map_err(|error| self.fail(error))
-    }
-
-    /// Returns the index and the term from the last [`note_commit`](Self::note_commit), also that of an earlier process.
-    ///
-    /// # Errors
-    ///
-    /// [`WalError::Disk`].
-    pub fn noted_commit(&self) -> Result<Option<(u64, u64)>, WalError> {
-        Ok(witness::read_commit(&*self.disk, &self.dir, &self.metadata)?)
     }
 
     /// Adds an entry to the batch.

@@ -100,18 +100,6 @@ impl AuthChange {
         Ok(())
     }
 
-    /// Returns whether a user may have fewer rights after the change. A granted permission can replace a wider one.
-    pub(in crate::state) const fn may_take_rights(&self) -> bool {
-        !matches!(
-            self,
-            Self::Disable
-                | Self::AddUser { .. }
-                | Self::ChangePassword { .. }
-                | Self::GrantRole { .. }
-                | Self::AddRole { .. }
-        )
-    }
-
     /// Executes the change, and logs it. After an error nothing has changed.
     pub(in crate::state) fn apply(
         &self,

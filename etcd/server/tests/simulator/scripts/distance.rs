@@ -6,7 +6,7 @@ use super::quorum::{read_locally, start_learner};
 use super::{await_words, roles, run_seeds};
 use crate::clients::keys::plain_put;
 use crate::cluster::events::{ELECTED, installed_snapshots};
-use crate::cluster::{Client, Cluster, Host, within};
+use crate::cluster::{Client, Cluster, Host, until, within};
 use crate::machine::drive::Area;
 use crate::machine::scheduler::now;
 use crate::machine::{ms, network};
@@ -15,7 +15,7 @@ use crate::scenario::ending::start_alone;
 use crate::scenario::operator::await_service;
 use crate::scenario::outages::{cut, hang, split};
 use crate::scenario::with_cluster;
-use crate::timeline::times_told;
+use crate::timeline::{times_told, told_after};
 use raftwire_consensus::EarlyCommit;
 use raftwire_etcd::messages::HashKvRequest;
 use raftwire_mvcc::messages::{PutResponse, RangeRequest, WatchResponse};
@@ -417,10 +417,13 @@ fn a_far_follower_renews_while_its_log_hangs() {
     });
 }
 
-/// Returns the term and the index by which an operator chooses among the survivors.
-async fn kept_end(cluster: &'static Cluster, host: &Host) -> Vec<u64> {
-    let errors = status(cluster, host).await.errors;
-    let line = errors.iter().find(|it| it.starts_with("a forced start keeps")).unwrap();
+/// Restarts a survivor. Returns the term and the index by which an operator chooses among the survivors.
+async fn kept_end(host: &Host) -> Vec<u64> {
+    const WORDS: &str = "the log ends at";
+    let before = times_told(host.number, WORDS);
+    host.lose_power();
+    until(ms(20_000), "to restart", async || times_told(host.number, WORDS) > before).await;
+    let line = told_after(host.number, WORDS).unwrap();
     line.split(' ').filter_map(|word| word.parse().ok()).collect()
 }
 
@@ -448,15 +451,8 @@ fn the_chosen_survivor_has_a_write_that_a_lost_site_has_answered() {
                 let (mut chosen, mut other) = (neighbour, leader);
                 // A neighbour that has heard the leader is as good as the leader.
                 if is_deaf {
-                    assert!(kept_end(cluster, leader).await > kept_end(cluster, neighbour).await);
+                    assert!(kept_end(leader).await > kept_end(neighbour).await);
                     (chosen, other) = (leader, neighbour);
-                }
-                // A survivor that has restarted answers no call, so it must log the same numbers.
-                if case.seed % 3 == 2 {
-                    let end = kept_end(cluster, leader).await;
-                    leader.lose_power();
-                    let words = format!("a forced start keeps term {} index {}", end[0], end[1]);
-                    await_words(leader.number, &words).await;
                 }
                 let _stopped = other.take_down();
                 chosen.kill();

@@ -105,7 +105,7 @@ fn one_election_replaces_a_killed_leader() {
         with_judges(plan, async |cluster| {
             let (leader, followers) = roles(cluster);
             let effect =
-                during_failure(cluster, &followers, keep_down(leader, Host::kill, ms(2000))).await;
+                under_load(cluster, &followers, keep_down(leader, Host::kill, ms(2000))).await;
             assert!(effect.new_terms == 1 && effect.slowest_request < ms(1700), "{effect:?}");
         });
     });
@@ -123,7 +123,7 @@ fn one_election_replaces_a_silent_leader_after_14_ticks() {
                 leader.process().unwrap().pause(ms(3000));
                 sleep(ms(100)).await;
             };
-            let effect = during_failure(cluster, &followers, pause).await;
+            let effect = under_load(cluster, &followers, pause).await;
             assert!(
                 effect.new_terms == 1 && (ms(1200)..ms(1700)).contains(&effect.slowest_request),
                 "{effect:?}"

@@ -150,9 +150,9 @@ fn steady_writes_cost_one_sync_each_and_an_idle_member_writes_nothing() {
             must_succeed(&mut client, "KV/Put", pair(key % 10, 500)).await;
             sleep(ms(200)).await;
         }
-        // A put costs four disk operations: a write, its sync, and two writes to the witness.
+        // A put costs three disk operations: a write, its sync, and a write to the witness.
         // A commit of the database costs about six, and begins at most every 700 ms.
-        let (count, limit) = (operations() - before, 150 * 4 + 30_000 / 700 * 6);
+        let (count, limit) = (operations() - before, 150 * 3 + 30_000 / 700 * 6);
         assert!(count <= limit, "{count} operations of the disk");
         sleep(ms(500)).await;
         let before = operations();
