@@ -27,6 +27,12 @@ pub struct LeaseStatus {
 /// All members grant and revoke the same leases. Only the leader knows the time, which each call takes
 /// as the time since a fixed moment.
 impl Store {
+    /// Returns [`Options::lease_ttl_min`](crate::Options::lease_ttl_min).
+    #[must_use]
+    pub fn lease_ttl_min(&self) -> i64 {
+        self.shared.options.lease_ttl_min
+    }
+
     /// Grants a lease, and returns its time to live in seconds. It calls `now` once it has the locks.
     ///
     /// # Errors
@@ -38,12 +44,12 @@ impl Store {
         ttl: i64,
         now: impl FnOnce() -> Duration,
     ) -> Result<i64, Error> {
-        let ttl_min = self.shared.options.lease_ttl_min;
+        let ttl_min = self.lease_ttl_min();
         let state = &mut *self.shared.write();
         let lease = state.leases.grant(id, ttl, ttl_min)?;
         state.unsaved.set(schema::LEASE, bucket_key(id), Some(lease.row(id).into()));
         if let Some(clock) = &mut *self.shared.clock() {
-            clock.add(id, lease, now().saturating_add(Duration::from_secs(lease.seconds())));
+            clock.add(id, lease, now().saturating_add(Duration::from_secs(lease.seconds(ttl_min))));
         }
         self.shared.counts.granted.add(1);
         Ok(lease.ttl)

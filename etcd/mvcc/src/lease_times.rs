@@ -21,7 +21,8 @@ impl Store {
         let count = self.shared.read().leases.len();
         // From here on, grants and revocations reach the new clock.
         self.replace_clock(Some(LeaseClock::starting(term, count)));
-        let times = spread(self.map_leases(|id, lease| (lease.seconds(), id)), extension);
+        let ttl_min = self.lease_ttl_min();
+        let times = spread(self.map_leases(|id, lease| (lease.seconds(ttl_min), id)), extension);
         for step in times.chunks(KEYS_PER_LOCK) {
             let (state, mut clock) = (self.shared.read(), self.shared.clock());
             let Ok(clock) = in_term(&mut clock, term) else { return };

@@ -36,9 +36,9 @@ pub(crate) const SHORT: Limits = Limits { keys: 2000, bytes: 2 << 20 };
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Options {
-    /// The shortest time to live of a lease, in seconds. 2 by default.
+    /// For how many seconds this member keeps a lease at least, after its grant or an election. 2 by default.
     ///
-    /// All members must have the same. etcd takes 1.5 election timeouts, rounded up.
+    /// etcd takes 1.5 election timeouts, rounded up.
     pub lease_ttl_min: i64,
     /// The number of keys from which a lease is deleted in the background. 1000 by default.
     pub large_lease_keys: usize,

@@ -14,6 +14,12 @@ use std::ops::Bound;
 /// The longest time to live that a client can ask for, in seconds. It is etcd's limit.
 const TTL_MAX: i64 = 9_000_000_000;
 
+/// The shortest time to live with etcd's default timeouts, in seconds.
+///
+/// A member with longer timeouts has a higher minimum. It keeps a lease for that long, but does not store or tell that time,
+/// because the next leader may not keep it.
+const USUAL_TTL_MIN: i64 = 2;
+
 /// The number of keys from which a lease is large.
 pub(crate) const LARGE_KEYS: usize = 5000;
 
@@ -51,8 +57,8 @@ pub(crate) struct LeaseRow {
 
 impl Lease {
     /// Returns the seconds that the lease lives without being renewed.
-    pub(crate) fn seconds(&self) -> u64 {
-        let ttl = if self.remaining_ttl > 0 { self.remaining_ttl } else { self.ttl };
+    pub(crate) fn seconds(&self, ttl_min: i64) -> u64 {
+        let ttl = if self.remaining_ttl > 0 { self.remaining_ttl } else { self.ttl.max(ttl_min) };
         ttl.unsigned_abs()
     }
 
@@ -65,7 +71,7 @@ impl Lease {
 impl Leases {
     /// Adds a lease from the database.
     pub(crate) fn restore(&mut self, row: &LeaseRow, ttl_min: i64) {
-        let ttl = row.ttl.clamp(ttl_min, TTL_MAX);
+        let ttl = row.ttl.clamp(ttl_min.min(USUAL_TTL_MIN), TTL_MAX);
         let remaining_ttl = row.remaining_ttl.clamp(0, TTL_MAX);
         self.by_id.insert(row.id, Lease { ttl, remaining_ttl, ..Lease::default() });
     }
@@ -80,7 +86,7 @@ impl Leases {
         if self.by_id.contains_key(&id) {
             return Err(Error::LeaseExists);
         }
-        let lease = Lease { ttl: ttl.max(ttl_min), ..Lease::default() };
+        let lease = Lease { ttl: ttl.max(ttl_min.min(USUAL_TTL_MIN)), ..Lease::default() };
         Ok(self.by_id.entry(id).or_insert(lease))
     }
 

@@ -17,6 +17,14 @@ pub(crate) async fn led_term(member: &Member) -> Result<u64, Error> {
     Ok(term)
 }
 
+/// Returns whether the leader of `term` may answer from its memory, because no other member can have replaced it.
+pub(crate) fn is_trusted(member: &Member, term: u64) -> bool {
+    let node = &member.server.node;
+    // The only voter needs no heartbeats for that, so its log may hang.
+    let is_alone = |it: &Status| it.voters == [member.id.0] && it.voters_outgoing.is_empty();
+    node.is_trusted(term) || node.with_status(|it| led(it) == Some(term) && is_alone(it))
+}
+
 /// Waits until this member trusts its quorum in `term` again. It waits for no entry.
 pub(crate) async fn ask_quorum(member: &Member, term: u64) -> Result<(), Error> {
     tokio::select! {

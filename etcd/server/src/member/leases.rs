@@ -1,7 +1,7 @@
 //! The times of leases. Only the leader knows them, so all functions fail on other members.
 
 use super::handle::Member;
-use super::leadership::{ask_quorum, led};
+use super::leadership::{ask_quorum, is_trusted, led};
 use super::propose::decide;
 use super::unapplied::Fate;
 use crate::error::Error;
@@ -39,7 +39,7 @@ pub(crate) fn extension(config: &NodeConfig) -> Duration {
 /// leads before it is revoked. So does a lease whose grant is not applied yet.
 ///
 /// A leader that was paused or cut off may have been replaced without knowing it. So it answers at once only while it
-/// [trusts its quorum](raftwire_consensus::Node::is_trusted), and otherwise waits for one.
+/// [trusts its quorum](is_trusted), and otherwise waits for one.
 /// The next leader adds an [extension] to each lease. So a late answer of the old leader promises no more time than the lease has.
 pub(crate) async fn renew(member: &Member, ids: &[i64]) -> Result<Vec<i64>, Error> {
     // The leases in a damaged file may be wrong. `NotLeader` makes the caller ask a healthy leader.
@@ -51,7 +51,7 @@ pub(crate) async fn renew(member: &Member, ids: &[i64]) -> Result<Vec<i64>, Erro
         let _ = timeout(node.config().tick, node.read_locally()).await;
     }
     let mut ttls = renew_in_memory(member, term, ids)?;
-    if !node.is_trusted(term) {
+    if !is_trusted(member, term) {
         ttls = renew_during(member, term, ids, ask_quorum(member, term)).await?;
     }
     let is_long = |ttl: &i64| ttl.unsigned_abs() > CHECKPOINT_PERIOD.as_secs();
@@ -69,7 +69,7 @@ pub(crate) async fn renew(member: &Member, ids: &[i64]) -> Result<Vec<i64>, Erro
 /// Keeps leases alive while their answer has to wait: renews them at each tick, and once more when the wait ends.
 ///
 /// The last renewal is needed because the client counts the time to live from the moment of the answer.
-async fn renew_during(
+pub(super) async fn renew_during(
     member: &Member,
     term: u64,
     ids: &[i64],
@@ -161,7 +161,7 @@ pub(crate) async fn time_to_live(
 ) -> Result<Option<LeaseTimeToLiveResponse>, Error> {
     let (node, id) = (&member.server.node, request.id);
     let term = node.with_status(led).ok_or(Error::NotLeader)?;
-    if !node.is_trusted(term) {
+    if !is_trusted(member, term) {
         ask_quorum(member, term).await?;
     }
     // A follower may have answered a write that this member has not applied yet.

@@ -1,6 +1,7 @@
 use super::{Member, Server, leases, propose};
 use crate::config::values::upkeep::gates::Gates;
 use crate::config::{Host, ServiceConfig, Values};
+use crate::member::leadership::ask_quorum;
 use crate::messages::{
     LeaseCheckpoint, LeaseCheckpointRequest, LeaseGrantRequest, LeaseTimeToLiveRequest,
 };
@@ -102,13 +103,14 @@ async fn a_trusted_leader_answers_about_leases_without_the_thread_of_raft() {
 
 #[tokio::test]
 async fn a_lease_does_not_expire_while_its_renewal_waits_for_the_quorum() {
-    let (_dir, member, _) = lead().await;
+    let (_dir, member, term) = lead().await;
     let ((stalled, has_stalled), (go_on, may_go_on)) = (mpsc::channel(), mpsc::channel::<()>());
     member.server.node.handle().spawn(async move { stalled.send(()).map(|()| may_go_on.recv()) });
     has_stalled.recv().unwrap();
     time::pause();
     time::advance(Duration::from_secs(40)).await;
-    let mut renewal = pin!(leases::renew(&member, &[7]));
+    // The only voter needs no quorum, so the test calls the wait itself.
+    let mut renewal = pin!(leases::renew_during(&member, term, &[7], ask_quorum(&member, term)));
     timeout(Duration::from_secs(90), &mut renewal).await.unwrap_err();
     let expired = member.store().expired_leases(member.server.node.machine().now(), 1);
     time::resume();

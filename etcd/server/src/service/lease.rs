@@ -8,7 +8,6 @@ use super::kv::Kv;
 use crate::auth::Caller;
 use crate::error::Error;
 use crate::member::Member;
-use crate::member::leadership::unconfirmed_term;
 use crate::messages::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseIdentity, LeaseKeepAliveRequest,
     LeaseKeepAliveResponse, LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest,
@@ -17,9 +16,8 @@ use crate::messages::{
 use crate::peer::{LeaderClient, Renewer};
 use crate::state::auth::{Access, Right};
 use crate::state::{Operation, Reply};
-use futures_util::{FutureExt, Stream};
+use futures_util::Stream;
 use raftwire_mvcc::LEASE_BYTES;
-use std::pin::pin;
 use std::sync::Arc;
 
 #[derive(Clone, Debug)]
@@ -48,6 +46,8 @@ impl Lease {
         if request.id == 0 {
             request.id = fastrand::i64(1..);
         }
+        // The entry has the raised time, so that members with another minimum keep it too.
+        request.ttl = request.ttl.max(self.member.store().lease_ttl_min());
         let reply = self.kv.write(caller, LEASE_BYTES, Operation::LeaseGrant(request)).await?;
         let Reply::LeaseGranted { ttl } = reply else { return Err(Error::UnexpectedReply) };
         let header = self.member.current_header();
@@ -78,25 +78,8 @@ impl Lease {
         request: LeaseTimeToLiveRequest,
     ) -> Result<LeaseTimeToLiveResponse, Error> {
         let unknown = LeaseTimeToLiveResponse { id: request.id, ttl: -1, ..Default::default() };
-        // This member may not have applied the latest changes of users yet, including `auth enable`.
-        // A leader applies them before it reads the keys. A follower catches up while it waits for the leader.
-        let (member, led) = (&self.member, unconfirmed_term(&self.member));
-        let mut answer = pin!(self.leader.time_to_live(request));
-        let mut read = pin!(member.read().fuse());
-        let (response, has_read) = tokio::select! {
-            biased;
-            response = &mut answer => (response, false),
-            Ok(()) = &mut read, if request.keys && led.is_none() => (answer.await, true),
-        };
-        let response = response?.unwrap_or(unknown);
+        let response = self.leader.time_to_live(request).await?.unwrap_or(unknown);
         if !response.keys.is_empty() {
-            if !has_read && (led.is_none() || led != unconfirmed_term(member)) {
-                tokio::select! {
-                    biased;
-                    Ok(()) = read => {}
-                    result = member.read_unless_stalled() => result?,
-                }
-            }
             let check = |access: Access<'_>| {
                 let check_keys = |_| {
                     response.keys.iter().try_for_each(|key| access.check(Right::Read, key, &[]))

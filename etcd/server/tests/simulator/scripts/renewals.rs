@@ -61,6 +61,30 @@ fn a_leader_whose_connections_are_reset_renews_no_revoked_lease() {
 
 #[test]
 #[ignore = "it is slow without optimisation"]
+fn a_short_lease_lives_as_promised_although_the_members_have_other_minimums() {
+    run_seeds(2, |case| {
+        with_cluster(Plan::quiet(3), async |cluster| {
+            let leader = cluster.hosts()[0];
+            leader.add_flag("--election-timeout=5000");
+            leader.kill();
+            await_health(cluster).await;
+            move_leader(cluster, 1).await.unwrap();
+            // The leader raises a lease to 8 s, and the followers to 2 s.
+            let (granter, told) = if case.seed % 2 == 0 { (1, 8) } else { (2, 2) };
+            let client = &mut Client::at(cluster, 2);
+            grant(&mut Client::at(cluster, granter), 1, 1).await;
+            put(client, "leased", 1).await.unwrap();
+            let end = now() + ms(told * 1000);
+            assert_eq!(renew(client, 1).await.unwrap().unsigned_abs(), told);
+            move_leader(cluster, 2).await.unwrap();
+            sleep(end - now() - ms(100)).await;
+            assert!(exists(client, "leased").await);
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
 fn a_key_lives_as_promised_although_the_leader_has_longer_timeouts() {
     run_seeds(6, |case| {
         // In some runs, one follower acts like etcd, and does not report its election timeout.

@@ -20,7 +20,8 @@ use crate::scenario::outages::hang;
 use crate::scenario::{with_cluster, with_judges};
 use futures_util::future::join_all;
 use raftwire_etcd::messages::{
-    HealthCheckResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, ServingStatus,
+    HealthCheckResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseTimeToLiveRequest,
+    ServingStatus,
 };
 use raftwire_etcd::world::Incident;
 use raftwire_mvcc::messages::{RangeRequest, WatchResponse};
@@ -285,9 +286,12 @@ fn a_follower_whose_log_hangs_renews_leases_and_keeps_its_streams() {
                 assert_eq!(renewed.await.unwrap().unwrap().ttl, 3);
                 renewals.send(&LeaseKeepAliveRequest { id: 1 });
                 assert_eq!(renew(client, 1).await.unwrap(), 3);
-                assert_eq!(lease(client, 1).await.keys.len(), 1);
-                call_without_disk(client).await;
+                assert_eq!(within(ms(250), "for the keys", lease(client, 1)).await.keys.len(), 1);
                 sleep(ms(500)).await;
+                // The list of leases waits for a read, unless the member knows that its log hangs.
+                if now() < end - ms(2500) {
+                    call_without_disk(client).await;
+                }
             }
             assert!(exists(client, "leased").await);
             assert_eq!(watch.next::<WatchResponse>().await.unwrap().unwrap().events.len(), 1);
@@ -598,6 +602,24 @@ fn a_renewal_at_a_hung_leader_outlasts_the_request_timeout() {
             hang(leader, Area::Log, ms(10_000));
             // The member notices the stall only when it writes.
             let _ = write(&mut Client { patience: ms(1500), ..client.clone() }).await;
+            assert_eq!(renew(client, 1).await.unwrap(), 60);
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn the_only_voter_answers_about_leases_while_its_log_hangs() {
+    run_seeds(2, |_| {
+        with_cluster(Plan::quiet(1), async |cluster| {
+            let host = roles(cluster).0;
+            let client = &mut Client { patience: ms(500), ..Client::at(cluster, host.number) };
+            grant(client, 1, 60).await;
+            hang(host, Area::Log, ms(10_000));
+            // The member notices the stall only when it writes.
+            write(&mut Client { patience: ms(3000), ..client.clone() }).await.unwrap_err();
+            let request = LeaseTimeToLiveRequest { id: 1, keys: false };
+            must_succeed(client, "Lease/LeaseTimeToLive", request).await;
             assert_eq!(renew(client, 1).await.unwrap(), 60);
         });
     });
