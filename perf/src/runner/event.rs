@@ -13,6 +13,19 @@ pub(crate) struct Event {
     pub(crate) length: Duration,
 }
 
+impl Event {
+    /// Returns whether this event may stop the member with this index, and start it again.
+    pub(crate) fn restarts(self, member: usize) -> bool {
+        match self.kind {
+            Kind::Restart { .. } | Kind::Damage { while_stopped: true, .. } => {
+                self.member == member
+            }
+            Kind::Replace { members, .. } => self.member == member || members > 1,
+            _ => false,
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// The member becomes the leader.

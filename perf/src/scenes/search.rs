@@ -24,6 +24,8 @@ use crate::runner::helper::Helper;
 
 /// A scene runs at most so often on each program.
 const RUNS_MAX: usize = 8;
+/// After so many runs, a difference that each of them shows is certain.
+const CERTAIN_RUNS: usize = 5;
 /// One failed call in each run becomes a difference after so many runs.
 const RUNS_FOR_ONE_FAILURE: usize = 3;
 /// If a member of both programs does not serve at the end of so many runs, the last run has the machine alone.
@@ -85,21 +87,20 @@ pub(super) async fn search(
     Ok(worse + errors == 0)
 }
 
-/// Returns whether the client of a figure has met the same events with both programs.
-///
-/// If etcd exits at the first event, the clients that have a choice leave that member, and escape its second event.
-/// While etcd is being replaced, its members cause second owners in both runs.
+/// Returns whether a figure has met the same events with both programs.
 fn is_comparable(scene: &Scene, key: &Key, etcd: &[Figures]) -> bool {
-    if key.measure == Measure::SecondOwners {
-        return !scene.has(|it| matches!(it, Kind::Replace { .. }));
+    match key.measure {
+        // While etcd is being replaced, its members cause second owners in both runs.
+        Measure::SecondOwners => !scene.has(|it| matches!(it, Kind::Replace { .. })),
+        // Both programs hand over when the leader stops, which prolongs all leases. But etcd takes 7 s to stop, and outlasts this one.
+        Measure::LateEnd => !scene.events.iter().any(|it| it.restarts(0)),
+        // If etcd exits at the first event, the clients that have a choice leave that member, and escape its second event.
+        Measure::Failed | Measure::Longest | Measure::LostLeases if key.member().is_none() => {
+            let hits_twice = matches!(scene.events[..], [one, other] if one.member == other.member);
+            !(hits_twice && etcd.iter().all(|it| it.has(Measure::Exits)))
+        }
+        _ => true,
     }
-    let hits_twice = matches!(scene.events[..], [first, second] if first.member == second.member);
-    let is_of_calls =
-        matches!(key.measure, Measure::Failed | Measure::Longest | Measure::LostLeases);
-    !(hits_twice
-        && is_of_calls
-        && key.member().is_none()
-        && etcd.iter().all(|it| it.has(Measure::Exits)))
 }
 
 impl Search<'_> {
@@ -136,7 +137,8 @@ impl Search<'_> {
             });
             let findings = suspects.iter().filter(|it| it.is_certain);
             let findings: Vec<_> = findings.map(Difference::to_string).collect();
-            if !findings.is_empty() {
+            // One finding may be certain after the first run. The others need more runs.
+            if !findings.is_empty() && (findings.len() == suspects.len() || round >= CERTAIN_RUNS) {
                 return Ok((Verdict::Worse, findings));
             }
             doubt = suspects.first().map(|it| format!("worse, but perhaps by chance: {it}"));
