@@ -23,8 +23,11 @@ impl Helper {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log::append_to(log)?);
         let mut process = Process::start(command)
             .map_err(|error| RunError::Setup(format!("cannot run {command:?}: {error}")))?;
-        let output =
-            process.child.stdout.take().ok_or(io::Error::from(io::ErrorKind::BrokenPipe))?;
+        let output = process
+            .child
+            .stdout
+            .take()
+            .ok_or_else(|| io::Error::from(io::ErrorKind::BrokenPipe))?;
         let output = BufReader::new(Receiver::from_owned_fd(output.into())?);
         Ok(Self { process, output, log: log.to_owned() })
     }
