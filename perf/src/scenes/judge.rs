@@ -7,7 +7,7 @@ use std::fmt;
 
 use super::figures::{Figures, Key, Measure};
 
-/// A difference is certain if at most one in so many deals of the runs gives it. See [`is_rare`].
+/// A difference is certain if at most one in so many random splits of all runs would show it. See [`is_rare`].
 const RARITY_MIN: usize = 250;
 /// After so many runs in which etcd has not exited, one exit of the other program is a finding.
 const EXIT_RUNS: u64 = 6;
@@ -79,7 +79,7 @@ impl Measure {
             Self::Unfounded | Self::Exits | Self::Unserved | Self::LostLeases => other,
             // A second owner is wrong, also if etcd has one too.
             Self::SecondOwners => 0,
-            // This slack does not grow with the runs, because calls that fail in each run are no chance.
+            // This slack does not grow with the runs, so that a few failures in each run add up to a difference.
             Self::Failed | Self::OldValues => other * 3 / 2 + 2,
             // An election takes 1 to 2 s, by chance.
             Self::Longest | Self::LateEnd => other * 3 / 2 + runs * 1000,

@@ -100,7 +100,7 @@ impl Run<'_> {
             sleep(POLL).await;
             let Err(exit) = member.expect_alive() else { continue };
             if !std::mem::replace(&mut has_exited, true) {
-                // The rest quotes the log, which is kept anyway.
+                // Drop the error's quote from the log, because the whole log is kept.
                 self.exits.borrow_mut().extend(exit.split(". Its log").next().map(str::to_owned));
             }
             sleep(RESTART_PAUSE).await;

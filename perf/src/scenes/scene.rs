@@ -153,7 +153,7 @@ impl Scene {
         let kind = match (rng.u8(..20), first) {
             (0..5, _) => Kind::Stall(files),
             (5, _) => Kind::Slow { files, sync_ms: Quantity::SyncTime.draw(rng), every: 1 },
-            // When etcd starts again, it maps its sparse `db`. Only in memory does that reserve 16 MB.
+            // When etcd restarts, it maps its sparse `db`. On a tmpfs that allocates 16 MB, so etcd would not notice the full disk.
             (6, Some(first)) if first.restarts(member) => return None,
             (6, _) => Kind::FullDisk { free_bytes: sometimes(rng, 2, Quantity::Room) },
             (7, None) => Kind::Damage { is_superseded: rng.bool(), while_stopped: rng.bool() },

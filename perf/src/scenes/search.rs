@@ -28,7 +28,7 @@ const RUNS_MAX: usize = 8;
 const CERTAIN_RUNS: usize = 5;
 /// One failed call in each run becomes a difference after so many runs.
 const RUNS_FOR_ONE_FAILURE: usize = 3;
-/// If a member of both programs does not serve at the end of so many runs, the last run has the machine alone.
+/// A scene is an error if both programs leave a member that does not serve in so many runs. The last one has the machine alone.
 const STUCK_RUNS_MAX: usize = 3;
 const ATTEMPTS_MAX: usize = 3;
 const RUN_TIME_MAX: Duration = Duration::from_secs(600);

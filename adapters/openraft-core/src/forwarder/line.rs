@@ -343,7 +343,8 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
             (State::Ended(outcome), _) => outcome,
             (State::InRaft | State::Called(_), Some((target, _))) if !is_withdrawn => {
                 line.taken = line.taken.max(number);
-                // The oldest write tries a leader first, and its caller is the first to give up. So the others could wait for ever for an answer.
+                // After a refusal, the other writes wait for the answer to the oldest one. Its caller is also the first to give up.
+                // So count that write as taken. Otherwise impatient callers could keep all writes waiting.
                 if line.refusal.take_if(|_| line.target.is_some()).is_some() {
                     self.wake();
                 }
