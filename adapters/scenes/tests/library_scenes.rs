@@ -73,7 +73,7 @@ fn a_restarted_follower_gets_each_snapshot_once_during_its_first_lookup() {
     assert!(!after_restart.contains("lost a snapshot"), "{after_restart}");
 }
 
-/// With this luck, many impatient clients wait at a node when it becomes the leader.
+/// In this run of the scene, many impatient clients wait at a node when it becomes the leader.
 #[test]
 fn waiting_writes_leave_although_each_first_one_is_given_up() {
     let figures = scenes(&["trace", "401452", "raftwire", "11"]);

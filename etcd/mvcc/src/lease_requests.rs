@@ -27,7 +27,7 @@ pub struct LeaseStatus {
 /// All members grant and revoke the same leases. Only the leader knows the time, which each call takes
 /// as the time since a fixed moment.
 impl Store {
-    /// Returns [`Options::lease_ttl_min`](crate::Options::lease_ttl_min).
+    /// Returns the minimum time for which this member keeps a lease, in seconds.
     #[must_use]
     pub fn lease_ttl_min(&self) -> i64 {
         self.shared.options.lease_ttl_min

@@ -45,7 +45,7 @@ pub(crate) struct Member {
     pub(crate) variables: Vec<(&'static str, &'static str)>,
     /// The words of a command that runs the program, such as `nsenter`.
     pub(crate) wrapper: Vec<String>,
-    /// This file gets the whole logs of all its processes. Without it, a log has only the errors of the last process.
+    /// If set, the member appends its full log to this file, also after a restart. Otherwise it logs only errors.
     pub(crate) whole_log: Option<PathBuf>,
     /// The working directory. It contains the data directory.
     folder: PathBuf,

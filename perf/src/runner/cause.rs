@@ -21,12 +21,14 @@ use crate::member::Member;
 use crate::member::process::Process;
 use crate::member::wait::make_leader;
 
-/// After this time an operator goes on with the next step, although the last one has failed.
+/// How long the runner waits for a replaced member or a compaction. After this time it continues without them.
 const STEP_TIME_MAX: Duration = Duration::from_secs(10);
 /// A service manager kills a member that takes longer to stop.
 const STOP_TIME_MAX: Duration = Duration::from_secs(15);
 
-/// An event that has begun. Without [`Runner::end`], only a delay of syncs ends when this is dropped.
+/// An event that has begun. Pass it to [`Runner::end`] to end it.
+///
+/// Dropping it ends a delay of syncs. All other faults stay in effect.
 pub(crate) struct Lasting<'a> {
     member: usize,
     kind: Kind,
@@ -35,7 +37,7 @@ pub(crate) struct Lasting<'a> {
 }
 
 impl Runner<'_> {
-    /// Begins an event at the member with this index, and returns when it has taken effect.
+    /// Begins an event, and returns when the event has taken effect. `at` is the index of the member.
     pub(crate) async fn begin(&self, at: usize, kind: Kind) -> Result<Lasting<'_>, RunError> {
         let (member, mut strace) = (&self.members[at], None);
         let disk = Disk::of(member);
@@ -146,7 +148,7 @@ impl Runner<'_> {
         let request = MemberAddRequest { peer_urls, is_learner };
         let add = async || {
             let serving = self.any_serving().await?.0;
-            // A call that fails may have taken effect, so the list decides.
+            // A failed call may still have added the member. So look for it in the list of members.
             let added = call::<()>(serving, "Cluster/MemberAdd", &request).await;
             let list: MembersResponse =
                 call(serving, "Cluster/MemberList", &MemberListRequest::default()).await?;
@@ -165,7 +167,7 @@ impl Runner<'_> {
             let (member, revision) = self.any_serving().await?;
             call::<()>(member, "KV/Compact", &CompactionRequest { revision, physical: false }).await
         };
-        // The clients' figures show a cluster that does not serve.
+        // A failure needs no error here. If the cluster does not serve, the clients' figures show that.
         if let Err(error) = within(STEP_TIME_MAX, compact).await {
             eprintln!("no compaction: {error}");
         }

@@ -11,7 +11,7 @@ use super::event::Files;
 use super::{SET_UP_TIME_MAX, within};
 use crate::member::{Member, process};
 
-/// How the two revisions of the key that gets damaged begin. The digit 0 follows.
+/// The prefixes of the old and the current value of the key that gets damaged. Each value ends with the digit 0.
 pub(crate) const SUPERSEDED: &str = "the superseded value ";
 pub(crate) const CURRENT: &str = "the current value ";
 
@@ -42,7 +42,7 @@ impl Disk {
         }
     }
 
-    /// Leaves only so many bytes free on a disk in memory.
+    /// Shrinks a tmpfs until only `free_bytes` are free.
     pub(super) async fn shrink(&self, free_bytes: u64) -> Result<(), String> {
         let shrink = || {
             let state = rustix::fs::statvfs(&self.0)?;

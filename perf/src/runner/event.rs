@@ -14,7 +14,7 @@ pub(crate) struct Event {
 }
 
 impl Event {
-    /// Returns whether this event may stop the member with this index, and start it again.
+    /// Returns whether this event may restart a member. `member` is its index.
     pub(crate) fn restarts(self, member: usize) -> bool {
         match self.kind {
             Kind::Restart { .. } | Kind::Damage { while_stopped: true, .. } => {
@@ -60,7 +60,7 @@ pub(crate) enum Kind {
         puts: u64,
         bytes: u64,
     },
-    /// A job that pauses does so for `pause`.
+    /// A client runs a job. `pause` is how long a paused watch or backup waits.
     Job {
         job: Job,
         pause: Duration,
@@ -68,7 +68,7 @@ pub(crate) enum Kind {
     Join {
         is_learner: bool,
     },
-    /// So many members change their program, one by one: to etcd, or else to the program under test.
+    /// Replaces the program of `members` members, one by one. Without `with_etcd`, they get the program under test.
     Replace {
         members: usize,
         with_etcd: bool,

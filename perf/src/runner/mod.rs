@@ -1,14 +1,14 @@
 //! Causes events in a cluster of real processes.
 //!
-//! Three commands have a list of events for it: `replace` swaps the programs, `bench failover` fails the leader, and
-//! `scenes` draws its lists at random. One thread runs the events and the clients.
+//! Three commands use this module. `replace` swaps the members' programs. `bench failover` makes the leader fail.
+//! `scenes` injects random faults. One thread runs the events and the clients.
 //!
 //! | job | files |
 //! |---|---|
 //! | name and cause the events | `event.rs`, `cause.rs` |
-//! | break disks and links | `disk.rs`, `strace.rs`, `switch.rs` |
+//! | inject faults into disks and network links | `disk.rs`, `strace.rs`, `switch.rs` |
 //! | put keys, record the puts, and check them | `load.rs`, `timeline.rs`, `check.rs` |
-//! | give orders to etcd's Go client | `helper.rs` |
+//! | send JSON commands to a child process, such as the Go clients | `helper.rs` |
 //! | the errors, and their exit status | `error.rs` |
 
 mod cause;
@@ -44,7 +44,7 @@ use timeline::MEMBERS;
 
 /// No run reaches this quota.
 pub(crate) const QUOTA: &str = "--quota-backend-bytes=68719476736";
-/// The pause between two looks at a member. A shorter one would take processor time from the members.
+/// The interval for polling a member. A shorter interval would take processor time from the members.
 pub(crate) const POLL: Duration = Duration::from_millis(100);
 pub(crate) const SET_UP_TIME_MAX: Duration = Duration::from_secs(30);
 const CALL_TIME_MAX: Duration = Duration::from_secs(3);
@@ -57,13 +57,13 @@ pub(crate) struct Runner<'a> {
     program: &'a Program,
     /// The program that a replacement may put back.
     pub(crate) etcd: Option<&'a Program>,
-    /// Only members in namespaces have a switch, and only their links can be cut.
+    /// The simulated network, which can cut links. It is `None` if the members run on loopback.
     pub(crate) switch: Option<Arc<Switch>>,
     /// etcd's Go client, which bursts and jobs need.
     pub(crate) clients: Option<Mutex<Helper>>,
     /// Whether an event goes on after a member has failed to stop. Otherwise that is an error.
     pub(crate) tolerates_exits: bool,
-    /// An event holds the lock of its member. So two events at one member follow each other.
+    /// One lock for each member. It keeps two events from changing the same member at the same time.
     turns: Vec<Mutex<()>>,
 }
 
@@ -106,7 +106,7 @@ impl<'a> Runner<'a> {
         try_join_all((0..).zip(events).map(play)).await.map(drop)
     }
 
-    /// Passes an order to the Go clients. `clients.go` has the fields.
+    /// Sends a JSON command to the Go clients. `clients.go` defines its fields.
     pub(crate) async fn order(&self, order: &Value) -> Result<Value, RunError> {
         let clients = self.clients.as_ref().ok_or_else(|| lacks("Go clients"))?;
         clients.lock().await.ask(order).await

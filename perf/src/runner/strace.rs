@@ -33,7 +33,9 @@ pub(crate) async fn check() -> Result<(), String> {
     delay(sleeper.id(), &[], Delay::HANG).await.map(drop)
 }
 
-/// Delays the syncs of a process until the result is dropped. Without `paths`, it delays those of all files.
+/// Delays a process's syncs of the files in `paths`, or of all files if `paths` is empty.
+///
+/// Returns the strace process. Dropping that process ends the delay.
 pub(super) async fn delay(id: u32, paths: &[PathBuf], delay: Delay) -> Result<Process, String> {
     let (mut command, us) = (process::command(Path::new("strace")), delay.time.as_micros());
     command.args(["-f", "-qq", "-o", "/dev/null", "-p", &id.to_string()]);

@@ -7,9 +7,9 @@ use std::fmt;
 
 use super::figures::{Figures, Key, Measure};
 
-/// A difference is certain if at most one in so many random splits of all runs would show it. See [`is_rare`].
+/// A difference is certain if its probability by chance is at most 1 in this number. See [`is_rare`].
 const RARITY_MIN: usize = 250;
-/// After so many runs in which etcd has not exited, one exit of the other program is a finding.
+/// If etcd has not exited in this number of runs, a single exit of the other program is a finding.
 const EXIT_RUNS: u64 = 6;
 
 /// A figure whose sum over the runs of one program is clearly worse than that of the other.
@@ -61,10 +61,12 @@ pub(super) fn fails_more(runs: &[Figures], others: &[Figures]) -> bool {
     own > other * 3 / 2
 }
 
-/// Returns whether few of all ways to deal the runs out to two programs give one of them a sum as large as that of `own`.
+/// Returns whether the sum of `own` is too large to be chance.
+///
+/// This is a permutation test. It tries each way to divide all runs between the two programs.
 fn is_rare(own: &[u64], other: &[u64]) -> bool {
     let (all, sum) = ([own, other].concat(), own.iter().sum());
-    // Each bit of a deal says whether the first program gets a run.
+    // A deal is a bit mask. It selects the runs that the first program gets.
     let deals = (0_u32..1 << all.len()).filter(|deal| deal.count_ones() as usize == own.len());
     let sum_of = |deal: &u32| {
         all.iter().enumerate().filter(|(at, _)| deal >> at & 1 == 1).map(|it| it.1).sum::<u64>()

@@ -43,7 +43,7 @@ struct Run<'a> {
     site: &'a Site,
     programs: &'a Programs,
     logs: &'a Path,
-    /// One line for each member that has exited by itself.
+    /// One error text for each member that has exited unexpectedly.
     exits: RefCell<Vec<String>>,
 }
 

@@ -111,7 +111,7 @@ impl Scene {
         scene
     }
 
-    /// Perhaps gives one member other settings, and lets slow disks be slow only now and then.
+    /// In some scenes, gives one member other settings, or delays only each third or tenth sync.
     fn make_uneven(&mut self, rng: &mut Rng) {
         if self.members > 1 && rng.u8(..5) == 0 {
             self.odd_one = Some((pick(rng, [0, 0, 1]), pick(rng, ODD_FLAGS)));

@@ -22,13 +22,14 @@ use crate::runner::error::RunError;
 use crate::runner::event::Kind;
 use crate::runner::helper::Helper;
 
-/// A scene runs at most so often on each program.
+/// The maximum number of runs of a scene on each program.
 const RUNS_MAX: usize = 8;
-/// After so many runs, a difference that each of them shows is certain.
+/// The number of runs after which a difference is certain, if every run shows it.
 const CERTAIN_RUNS: usize = 5;
-/// One failed call in each run becomes a difference after so many runs.
+/// The number of runs after which one failed call in each run adds up to a difference.
 const RUNS_FOR_ONE_FAILURE: usize = 3;
-/// A scene is an error if both programs leave a member that does not serve in so many runs. The last one has the machine alone.
+/// A scene is an error if, in this number of runs, a member of each program does not recover.
+/// No other scene runs during the last of these runs.
 const STUCK_RUNS_MAX: usize = 3;
 const ATTEMPTS_MAX: usize = 3;
 const RUN_TIME_MAX: Duration = Duration::from_secs(600);
@@ -87,12 +88,13 @@ pub(super) async fn search(
     Ok(worse + errors == 0)
 }
 
-/// Returns whether a figure has met the same events with both programs.
+/// Returns whether it is fair to compare this figure of the two programs.
 fn is_comparable(scene: &Scene, key: &Key, etcd: &[Figures]) -> bool {
     match key.measure {
         // While etcd is being replaced, its members cause second owners in both runs.
         Measure::SecondOwners => !scene.has(|it| matches!(it, Kind::Replace { .. })),
-        // Both programs hand over when the leader stops, which prolongs all leases. But etcd takes 7 s to stop, and outlasts this one.
+        // Both programs hand over when the leader stops, which prolongs all leases.
+        // But etcd takes 7 s to stop, so the measured lease expires before its handover.
         Measure::LateEnd => !scene.events.iter().any(|it| it.restarts(0)),
         // If etcd exits at the first event, the clients that have a choice leave that member, and escape its second event.
         Measure::Failed | Measure::Longest | Measure::LostLeases if key.member().is_none() => {

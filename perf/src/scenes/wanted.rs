@@ -86,7 +86,7 @@ fn silent_stream_ends(scene: &Scene, difference: &Difference) -> bool {
             && it.length.as_secs() >= 3
             && may_use(key, it.member.max(1))
     };
-    // The sum has a client for each member, one that knows all, and perhaps a balancer.
+    // A sum covers several clients: one for each member, one that uses all members, and perhaps a balancer's.
     let clients = if key.client.is_empty() { scene.members as u64 + 2 } else { 1 };
     key.measure == Measure::Failed
         && *worse <= better + clients * forwarded

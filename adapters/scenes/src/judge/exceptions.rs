@@ -158,7 +158,7 @@ fn quick_election(case: &Case<'_>) -> Option<f64> {
 }
 
 /// A leader of openraft loses its term while a sync hangs. It then sends its new entries to each follower, which refuses them.
-/// On tonic a large write often reaches its log only behind a small one, whose refusal already ends the term.
+/// On tonic a small write often overtakes a large one. The leader then steps down before it sends the large one.
 fn deposed_leader(case: &Case<'_>) -> Option<f64> {
     let has_stall =
         case.scene.events.iter().any(|it| matches!(it, Event::Burst { stall_ms: 1.., .. }));

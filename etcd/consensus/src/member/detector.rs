@@ -98,7 +98,9 @@ impl Detector {
         leader.heard_at = now;
     }
 
-    /// Returns the term of the last leader before `term`, if that one has been silent for an election timeout.
+    /// Returns the previous leader's term, if that leader has been silent for an election timeout.
+    ///
+    /// The previous leader is the last one whose term is lower than `term`.
     pub(super) fn silent_before(&self, term: u64) -> Option<u64> {
         let leader = self.leaders.iter().find(|it| it.term < term)?;
         (self.now - leader.heard_at >= self.election_ticks.into()).then_some(leader.term)

@@ -58,7 +58,8 @@ pub(crate) struct ClosedTerms {
     first_open: u64,
     installed: Position,
     handed_over: u64,
-    /// The term of a leader that has fallen silent. A member that was cut off with its leader has heard it for longer.
+    /// The term of the previous leader, if that leader has been silent for an election timeout.
+    /// It is `None` if this member still heard that leader, for example because both were cut off together.
     silent: Option<u64>,
 }
 
