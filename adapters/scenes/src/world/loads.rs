@@ -19,7 +19,7 @@ impl World {
         for group in self.groups() {
             let request = Request { group, ..self.request(Role::Single, WRITE_BYTES) };
             match self.scene.habit {
-                Habit::Waits => self.write(id, request),
+                Habit::Waits => _ = self.write(id, request),
                 Habit::Repeats { after_ms } | Habit::MovesOn { after_ms } => {
                     self.attempt(id, Request { patience_ms: after_ms, ..request });
                 }
@@ -55,9 +55,9 @@ impl World {
 
     /// Writes all entries at once in the first group, and waits for the results.
     pub(super) fn write_all(&mut self, at: Who, count: u32, bytes: usize) -> Result<(), Down> {
-        let (id, first) = (self.find(at), self.clients.writes.len());
-        (0..count).for_each(|_| self.write(id, self.request(Role::Single, bytes.max(WRITE_BYTES))));
-        self.wait_for_results(first)
+        let (id, request) = (self.find(at), self.request(Role::Single, bytes.max(WRITE_BYTES)));
+        let numbers = Vec::from_iter((0..count).map(|_| self.write(id, request)));
+        self.wait_for_results(&numbers)
     }
 
     pub(super) fn burst(
@@ -70,15 +70,16 @@ impl World {
         let (id, first) = (self.find(at), self.clients.writes.len());
         let leader = self.ips[&self.find(Who::Leader)];
         net::with(|net| net.host(leader).stall_ms = stall_ms);
+        let mut numbers = Vec::new();
         for (_, bytes) in (0..count).zip(sizes.into_iter().cycle()) {
-            self.write(id, self.request(Role::InBurst { first }, bytes));
+            numbers.push(self.write(id, self.request(Role::InBurst { first }, bytes)));
             self.pass(gap_ms);
         }
-        self.wait_for_results(first)
+        self.wait_for_results(&numbers)
     }
 
     pub(super) fn large_answers(&mut self, at: Who, count: u32, bytes: usize) -> Result<(), Down> {
-        let (id, first) = (self.find(at), self.clients.writes.len());
+        let (id, mut numbers) = (self.find(at), Vec::new());
         let large = Request { answer_bytes: bytes, ..self.request(Role::Single, WRITE_BYTES) };
         let small = Request {
             role: Role::Beside,
@@ -87,15 +88,15 @@ impl World {
             ..large
         };
         for index in 0..=count {
-            (0..WRITES_BESIDE).for_each(|_| self.write(id, small));
+            numbers.extend((0..WRITES_BESIDE).map(|_| self.write(id, small)));
             if index < count {
-                self.write(id, large);
+                numbers.push(self.write(id, large));
             }
         }
         // These begin while the answers are under way.
         self.pass(200);
-        (0..WRITES_BESIDE).for_each(|_| self.write(id, small));
-        self.wait_for_results(first)
+        numbers.extend((0..WRITES_BESIDE).map(|_| self.write(id, small)));
+        self.wait_for_results(&numbers)
     }
 
     fn is_serving(&self, id: u64) -> bool {
@@ -107,21 +108,25 @@ impl World {
     }
 
     fn attempt(&mut self, id: u64, request: Request) {
-        self.attempts.push(self.clients.writes.len());
-        self.write(id, request);
+        let number = self.write(id, request);
+        self.attempts.push(number);
     }
 
-    fn write(&mut self, id: u64, request: Request) {
+    /// Begins a write, and returns its number.
+    fn write(&mut self, id: u64, request: Request) -> usize {
         if !matches!(request.role, Role::Repeat { .. }) {
             self.needed_bytes += (request.bytes * self.ips.len() + request.answer_bytes) as u64;
         }
         self.clients.write(&self.nodes[&id], request, self.now_ms);
+        self.clients.writes.len() - 1
     }
 
-    fn wait_for_results(&mut self, first: usize) -> Result<(), Down> {
-        let numbers = first..self.clients.writes.len();
+    /// Waits for the writes of an event, and for no steady write that began meanwhile.
+    ///
+    /// The time to catch up counts from here. A slow steady write would delay that start, and so reward the slower network.
+    fn wait_for_results(&mut self, numbers: &[usize]) -> Result<(), Down> {
         self.wait("writes have no result", |world| {
-            world.clients.writes[numbers.clone()].iter().all(|write| write.result.is_some())
+            numbers.iter().all(|number| world.clients.writes[*number].result.is_some())
         })
     }
 }
