@@ -1,6 +1,6 @@
 //! Applies committed entries: requests to the state machine, membership changes to raft.
 
-use super::job::{AppliedBatch, AppliedUpTo, Batch, JobKind, apply, committed, is_slow};
+use super::job::{AppliedBatch, AppliedUpTo, Batch, Job, JobKind, apply, committed, is_slow};
 use super::{Member, NodeError, PeerChange};
 use crate::change_rules::Referee;
 use crate::conf_change::CommittedChange;
@@ -20,6 +20,8 @@ const ENTRIES_PER_TURN: u64 = 1024;
 const ENTRIES_WAITING_MAX: u64 = 16 * ENTRIES_PER_TURN;
 /// How many entries of a batch the member's own thread checks for slow requests. The job checks all.
 const NEAR_ENTRIES: u64 = 8;
+/// How many requests may follow a slow one on its thread. Their jobs are wasted if that request takes long.
+const JOBS_BEHIND_MAX: u64 = 256;
 
 impl<S: StateMachine> Member<S> {
     /// Lets a [job](Self::take_job) apply the committed requests whenever at least `entries` of them wait.
@@ -173,8 +175,38 @@ impl<S: StateMachine> Member<S> {
         Some(JobKind::Apply { machine, batch, ids, replayed: self.replayed })
     }
 
+    /// If `job` applies a single request, returns a job for each request behind it, up to the last slow one.
+    ///
+    /// The job's thread runs them in order, and may stop early. It calls [`continues`](super::FinishedJob::continues) on each result but its last.
+    pub(crate) fn jobs_behind(&self, job: &Job<S>) -> Vec<Job<S>> {
+        let JobKind::Apply { machine, batch, ids, replayed } = &job.0 else { return Vec::new() };
+        if job.is_batch() {
+            return Vec::new();
+        }
+        let end = self.last_applicable().min(batch.first.index + JOBS_BEHIND_MAX);
+        let entries = self.raft.log().range(batch.first.index..=end).skip(1);
+        let mut entries =
+            Vec::from_iter(entries.take_while(|it| it.entry_type == EntryType::NORMAL));
+        while entries.pop_if(|entry| !is_slow(&**machine, 0, entry)).is_some() {}
+        entries.last().inspect(|last| self.recorder.committed(last.index));
+        let job = |entry: &Entry| {
+            let batch = Batch {
+                first: entry.clone(),
+                further: Vec::new(),
+                recorder: self.recorder.clone(),
+            };
+            Job(JobKind::Apply {
+                machine: machine.clone(),
+                batch,
+                ids: ids.clone(),
+                replayed: *replayed,
+            })
+        };
+        entries.into_iter().map(job).collect()
+    }
+
     pub(super) fn finish_apply_job(&mut self, mut batch: AppliedBatch<S::Outcome>) {
-        self.is_applying = false;
+        self.is_applying = batch.is_continued;
         self.updates.applied.append(&mut batch.outcomes);
         if let Some(up_to) = batch.up_to {
             self.advance(up_to);

@@ -57,6 +57,8 @@ pub(super) struct Batch {
 pub(super) struct AppliedBatch<O> {
     pub(super) up_to: Option<AppliedUpTo>,
     pub(super) outcomes: Vec<(u64, O)>,
+    /// Whether the job's thread goes on with the next entry.
+    pub(super) is_continued: bool,
 }
 
 /// The last entry of a call of [`apply`], and the bytes of all its requests.
@@ -118,6 +120,13 @@ impl<S: StateMachine> FinishedJob<S> {
             _ => Vec::new(),
         }
     }
+
+    /// Tells the member that the next of its [`jobs_behind`](Member::jobs_behind) runs now.
+    pub(crate) const fn continues(&mut self) {
+        if let JobResult::Applied(batch) = &mut self.0 {
+            batch.is_continued = true;
+        }
+    }
 }
 
 impl<S: StateMachine> Job<S> {
@@ -147,7 +156,7 @@ impl<S: StateMachine> Job<S> {
                 // A job gets no entry that the state has already.
                 let up_to = apply(&*machine, 0, entries, answers)?;
                 up_to.inspect(|it| recorder.applied(it.last.index));
-                JobResult::Applied(AppliedBatch { up_to, outcomes })
+                JobResult::Applied(AppliedBatch { up_to, outcomes, is_continued: false })
             }
             JobKind::Commit { machine } => {
                 machine.commit().map_err(NodeError::State)?;

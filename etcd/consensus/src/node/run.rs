@@ -8,7 +8,9 @@ use super::snapshot_rate::SnapshotRate;
 use super::ticks::Ticks;
 use super::waiters::SharedWaiters;
 use crate::config::NodeConfig;
-use crate::member::{Confirmation, Member, NodeError, PeerChange, ProposeError, Status, Updates};
+use crate::member::{
+    Confirmation, Job, Member, NodeError, PeerChange, ProposeError, Status, Updates,
+};
 use crate::milestone::Milestone;
 use crate::state_machine::StateMachine;
 use raftwire::raftpb::{Message, MessageType};
@@ -135,6 +137,11 @@ const LONG_STALL: Duration = Duration::from_secs(3);
 ///
 /// The transport needs this time to notice closed streams. A proposal sent on a closed stream would be lost.
 const RECONNECT_TIME: Duration = Duration::from_millis(50);
+
+/// If a sync takes this long, the thread of a slow request also applies the requests behind it.
+///
+/// The member's thread starts no job during a sync. So it would apply only one slow request for each sync.
+const SLOW_SYNC: Duration = Duration::from_millis(1);
 
 /// The size limit of a message with forwarded requests. A larger request is sent alone.
 ///
@@ -516,12 +523,11 @@ impl<S: StateMachine> NodeLoop<S> {
                 continue;
             }
             let (mailbox, span) = (self.mailbox.clone(), Span::current());
-            let observe = self.member.observe;
+            let (observe, tick) = (self.member.observe, self.config.tick);
+            let has_slow_log = self.last_sync >= SLOW_SYNC;
+            let behind = if has_slow_log { self.member.jobs_behind(&job) } else { Vec::new() };
             self.jobs.spawn_blocking(move || {
-                observe(Milestone::BeginsJob);
-                let finished = span.in_scope(|| catch_panic(|| job.run()).unwrap_or_else(Err));
-                mailbox.add_input(Input::FinishedJob(Box::new(finished)));
-                mailbox.wake();
+                span.in_scope(|| run_in_a_row(job, behind, tick, observe, &mailbox));
             });
         }
         // Remove finished jobs from the set.
@@ -547,6 +553,26 @@ impl<S: StateMachine> NodeLoop<S> {
                 mailbox.wake();
             }
         });
+    }
+}
+
+/// Runs `job`, and then those `behind` it for up to `time`. Snapshots and commits of the state wait meanwhile.
+fn run_in_a_row<S: StateMachine>(
+    job: Job<S>,
+    behind: Vec<Job<S>>,
+    time: Duration,
+    observe: impl Fn(Milestone),
+    mailbox: &Mailbox<S>,
+) {
+    let (end, mut behind, mut next) = (Instant::now() + time, behind.into_iter(), Some(job));
+    while let Some(job) = next.take() {
+        observe(Milestone::BeginsJob);
+        let mut finished = catch_panic(|| job.run()).unwrap_or_else(Err);
+        if let Ok(finished) = &mut finished {
+            next = behind.next().filter(|_| Instant::now() < end).inspect(|_| finished.continues());
+        }
+        mailbox.add_input(Input::FinishedJob(Box::new(finished)));
+        mailbox.wake();
     }
 }
 

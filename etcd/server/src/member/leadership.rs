@@ -9,9 +9,10 @@ use raftwire_consensus::{Role, Status};
 ///
 /// The role alone is not enough. A member whose disk hangs does not notice that it was replaced.
 /// So a member that has missed three ticks waits until it trusts its quorum, which may take a whole request timeout.
+/// The only voter does not wait, because nobody can replace it.
 pub(crate) async fn led_term(member: &Member) -> Result<u64, Error> {
     let term = member.server.node.with_status(led).ok_or(Error::NotLeader)?;
-    if member.misses_ticks() {
+    if member.misses_ticks() && !is_trusted(member, term) {
         ask_quorum(member, term).await?;
     }
     Ok(term)

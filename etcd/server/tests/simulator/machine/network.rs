@@ -70,8 +70,10 @@ pub(crate) struct Network {
     busy_until: Duration,
     /// No packet gets from the first host to the second. Overlapping faults may list a pair twice.
     pub(crate) cuts: Vec<(u8, u8)>,
-    /// The further delay of the packets that a host sends.
+    /// The longest random delay that is added to each packet of a host.
     pub(crate) delays: BTreeMap<u8, Duration>,
+    /// A fixed time that each packet of a host takes in addition.
+    pub(crate) distances: BTreeMap<u8, Duration>,
     /// A firewall refuses new connections for these pairs of source host and target host. A pair may be listed twice.
     pub(crate) rejected: Vec<(u8, u8)>,
     /// Whether a TCP proxy is in front of each peer port. If its member is down, it accepts connections and resets them.
@@ -131,7 +133,9 @@ impl Network {
     pub(super) fn send(&mut self, id: u64, packet: Packet) {
         let delay = self.delays.get(&self.ends[&id].host).copied().unwrap_or_default();
         count_if(!delay.is_zero(), Hit::SlowLink);
-        let due = self.pass_link(id, &packet) + self.latency / 2 + up_to(self.latency + delay);
+        let distance = self.distances.get(&self.ends[&id].host).copied().unwrap_or_default();
+        let due =
+            self.pass_link(id, &packet) + distance + self.latency / 2 + up_to(self.latency + delay);
         self.end(id).outbox.push_back((due, packet));
         if self.end(id).outbox.len() == 1 {
             self.set_timer(due, id);

@@ -136,9 +136,10 @@ fn the_leader_answers_about_leases_at_once_however_far_its_followers_are() {
         let client = &mut Client::at(cluster, leader.number);
         grant(client, 1, 60).await;
         put(client, "leased", 1).await.unwrap();
-        for delay in [130, 700, 1300, 1900, 2500] {
+        // With random delays, both followers could be silent for an election timeout. The leader would then have to wait.
+        for distance in [130, 700, 1300, 1900, 2500] {
             for host in &followers {
-                network::with(|it| it.delays.insert(host.number, ms(delay)));
+                network::with(|it| it.distances.insert(host.number, ms(distance)));
             }
             for _ in 0..20 {
                 ask_about_leases(client, ms(50)).await;

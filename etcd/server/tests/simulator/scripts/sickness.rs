@@ -24,7 +24,7 @@ use raftwire_etcd::messages::{
     ServingStatus,
 };
 use raftwire_etcd::world::Incident;
-use raftwire_mvcc::messages::{RangeRequest, WatchResponse};
+use raftwire_mvcc::messages::{DeleteRangeRequest, RangeRequest, WatchResponse};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -83,6 +83,34 @@ fn a_slow_leader_reports_its_disk_and_no_call_fails() {
                 until(GOAL, "to be well", async || has_cause(leader, "none").await).await;
             });
             assert_eq!(Box::pin(effect).await.new_terms, 0);
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_leader_with_slow_syncs_applies_many_slow_requests_in_each_sync() {
+    run_seeds(2, |_| {
+        with_cluster(Plan::quiet(3), async |cluster| {
+            let leader = roles(cluster).0;
+            let client = || Client { patience: ms(30_000), ..Client::at(cluster, leader.number) };
+            delay_syncs(&[leader], ms(300));
+            // A new write arrives during each sync, so one sync follows the other.
+            let writes = join_all((0..100).map(async |number| {
+                sleep(ms(100 * number)).await;
+                put(&mut client(), "steady", 0).await.unwrap();
+            }));
+            let deletions = async {
+                sleep(ms(1000)).await;
+                let (begin, key, range_end) = (now(), "none".into(), "nothing".into());
+                let range = DeleteRangeRequest { key, range_end, ..Default::default() };
+                join_all((0..40).map(async |_| {
+                    must_succeed(&mut client(), "KV/DeleteRange", range.clone()).await
+                }))
+                .await;
+                assert!(now() - begin < ms(2000), "{:?}", now() - begin);
+            };
+            tokio::join!(writes, deletions);
         });
     });
 }
@@ -615,12 +643,16 @@ fn the_only_voter_answers_about_leases_while_its_log_hangs() {
             let host = roles(cluster).0;
             let client = &mut Client { patience: ms(500), ..Client::at(cluster, host.number) };
             grant(client, 1, 60).await;
-            hang(host, Area::Log, ms(10_000));
+            hang(host, Area::Log, ms(30_000));
             // The member notices the stall only when it writes.
             write(&mut Client { patience: ms(3000), ..client.clone() }).await.unwrap_err();
-            let request = LeaseTimeToLiveRequest { id: 1, keys: false };
-            must_succeed(client, "Lease/LeaseTimeToLive", request).await;
-            assert_eq!(renew(client, 1).await.unwrap(), 60);
+            // The hang outlasts several request timeouts.
+            for _ in 0..10 {
+                let request = LeaseTimeToLiveRequest { id: 1, keys: false };
+                must_succeed(client, "Lease/LeaseTimeToLive", request).await;
+                assert_eq!(renew(client, 1).await.unwrap(), 60);
+                sleep(ms(2000)).await;
+            }
         });
     });
 }
