@@ -5,10 +5,11 @@ use std::path::Path;
 use std::{env, fs, io};
 
 /// The sources in a checkout. A package has only the first one.
-const SOURCES: [&str; 8] = [
+const SOURCES: [&str; 9] = [
     "src",
     "../count/src/allocator.rs",
     "../../src",
+    "../../adapters/many-groups/src",
     "../../adapters/openraft-010/src",
     "../../adapters/openraft-09/src",
     "../../adapters/openraft-core/src",

@@ -5,7 +5,8 @@
 //! - The frames, their groups and the end do not depend on how the stream is split.
 //! - The frames cover the stream without gaps. An error lies after the last frame.
 //! - The naive decoder returns the same frames, groups and end.
-//! - The decoded messages can be encoded, and decode to the same messages of the same groups.
+//! - Batches have the same messages as single frames.
+//! - The decoded messages can be encoded, with and without short frames, and decode to the same messages of the same groups.
 //! - Memory stays below [`peak_max`](super::decode::peak_max).
 
 use super::carried::{may_become_too_deep, written};
@@ -41,6 +42,14 @@ pub(super) fn stream(input: &[u8], env: &Env) {
             "{WHAT}"
         );
     }
+    if let Some(arrival) = session.arrivals.first() {
+        let single = Vec::from_iter(frames.iter().map(|(group, it)| (*group, it.message.clone())));
+        assert_same(
+            &decode_batches(config, bytes, arrival, env.now),
+            &(single, end),
+            "batches differ",
+        );
+    }
     let mut offset = 0;
     for (_, frame) in &frames {
         assert_eq!(frame.offset, offset, "frames have no gaps");
@@ -61,7 +70,9 @@ pub(super) fn stream(input: &[u8], env: &Env) {
     if session.gets(Check::Encoding) {
         let unlimited = CodecConfig { limits: Limits::default(), ..config.clone() };
         for (group, frame) in frames.iter().filter(|it| !may_become_too_deep(&it.1.message)) {
-            survives_encoding(&unlimited, *group, frame, env);
+            for has_short_frames in [false, true] {
+                survives_encoding(&unlimited, has_short_frames, *group, frame, env);
+            }
         }
     }
 }
@@ -103,9 +114,37 @@ pub(super) fn decode_into<M: RaftMessage>(
     end
 }
 
-fn survives_encoding(config: &CodecConfig, group: GroupId, frame: &Frame<Message>, env: &Env) {
+/// Decodes a stream in batches of up to three messages.
+fn decode_batches(
+    config: &CodecConfig,
+    bytes: &[u8],
+    arrival: &Arrival,
+    now: Instant,
+) -> (Vec<(GroupId, Message)>, Result<(), DecodeError>) {
+    let (mut decoder, mut all) = (groups::Decoder::new(config.clone()), Vec::new());
+    let (received, _) = codecs::feed(bytes, arrival, now, decoder.needed(), &mut |received| {
+        loop {
+            let len_max = all.len() + 3;
+            decoder.decode_batch(received, &mut all, len_max)?;
+            assert!(all.len() <= len_max);
+            if all.len() < len_max {
+                return Ok(decoder.needed());
+            }
+        }
+    });
+    (all, decoder.finish(&received))
+}
+
+fn survives_encoding(
+    config: &CodecConfig,
+    has_short_frames: bool,
+    group: GroupId,
+    frame: &Frame<Message>,
+    env: &Env,
+) {
     let (message, mut queue) = (&frame.message, WriteQueue::new());
-    let kind = match groups::Encoder::new(config.clone()).encode(group, message, &mut queue) {
+    let mut encoder = groups::Encoder::new(config.clone()).with_short_frames(has_short_frames);
+    let kind = match encoder.encode(group, message, &mut queue) {
         Ok(kind) => kind,
         Err(error) => {
             let is_expected = match error.kind {

@@ -374,6 +374,21 @@ impl<'a> StreamReader<'a> {
                 group.0 = self.varint()?;
                 Ok((FrameKind::Message, self.message(limits)?))
             }
+            // 0x87 would be a `MsgSnap`.
+            kind @ (0x80..=0x86 | 0x88..) => {
+                group.0 = self.varint()?;
+                let message = Message {
+                    message_type: MessageType(i32::from(kind) - 0x80),
+                    from: MemberId(self.varint()?),
+                    to: MemberId(self.varint()?),
+                    term: self.varint()?,
+                    log_term: self.varint()?,
+                    index: self.varint()?,
+                    commit: self.varint()?,
+                    ..Message::default()
+                };
+                Ok((FrameKind::Message, message))
+            }
             _ => Err(End::Malformed),
         }
     }

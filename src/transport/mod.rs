@@ -61,7 +61,7 @@
 //! | call a member whose id you do not know | [`call_address`] |
 //! | dial in your own way, or in a simulation | [`Dial`], [`DialFuture`], [`ResolveFuture`], [`TcpDial`], [`Socket`], [`BoxSocket`] |
 //! | dial through a proxy | [`Proxies`] |
-//! | tune sockets, pauses between dials, and busy-polling | [`SocketOptions`], [`Redial`], [`Polling`] |
+//! | tune sockets, and the pauses between dials | [`SocketOptions`], [`Redial`] |
 //! | answer other requests on the transport's port | [`HttpHandler`], [`HttpRequest`], [`HttpResponse`], [`ResponseFuture`] |
 //! | tell why a compressed stream is invalid | [`PackError`] |
 //! | compare versions as etcd does | [`Version`], [`VersionError`] |
@@ -240,9 +240,7 @@ pub use report::snapshot_counters::SnapshotStats;
 pub use report::stats::{PeerStats, PipelineStats, QueueLevel, StreamStats};
 pub use report::status::PeerStatus;
 pub use settings::cleartext::Cleartext;
-pub use settings::config::{
-    Polling, QueueLimits, Redial, SnapshotLimits, Timeouts, TransportConfig,
-};
+pub use settings::config::{QueueLimits, Redial, SnapshotLimits, Timeouts, TransportConfig};
 pub use settings::http_handler::{HttpHandler, HttpRequest, ResponseFuture};
 
 use internal::{Alarm, Commits, Deferral, MemberNames};
@@ -251,6 +249,8 @@ use internal::{Alarm, Commits, Deferral, MemberNames};
 #[doc(hidden)]
 pub mod internal {
     pub use super::net::alarm::Alarm;
+    pub use super::peer::outlet::{AppendWay, Outlet, PeerLifetime};
     pub use super::report::names::MemberNames;
     pub use super::send::deferral::{Commits, Deferral};
+    pub use super::send::queue::Sending;
 }

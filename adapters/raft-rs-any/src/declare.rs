@@ -130,6 +130,7 @@ macro_rules! __declare_raft {
                 type SnapshotStatus = __raft::SnapshotStatus;
                 type Error = __raft::Error;
 
+                #[inline(always)]
                 fn to_wire(mut message: __pb::Message) -> $crate::WireMessage {
                     let fields = __adapter::Fields {
                         head: <Self as $crate::RaftCrate>::head(&message),
@@ -154,6 +155,7 @@ macro_rules! __declare_raft {
                 }
 
                 // No struct here ends with `..`, so a further field of a fork does not compile.
+                #[inline(always)]
                 fn from_wire(mut message: $crate::WireMessage) -> __pb::Message {
                     let (__adapter::Fields { head, extras, context, snapshot }, entries) = message.split();
                     let mut list = if entries.len() == 0 { Vec::new() } else { __LISTS.take(entries.len()) };
@@ -213,10 +215,12 @@ macro_rules! __declare_raft {
             }
 
             impl<__S: __raft::Storage> $crate::Drives<__raft::RawNode<__S>> for $name {
+                #[inline(always)]
                 fn step(node: &mut __raft::RawNode<__S>, message: __pb::Message) -> __raft::Result<()> {
                     $crate::__step!($($step)? [__raft, node, message])
                 }
 
+                #[inline(always)]
                 fn apply(input: $crate::Input<Self>, node: &mut __raft::RawNode<__S>) -> __raft::Result<()> {
                     match input {
                         // raft-rs does not check this. A replica would take over the log or vote of its predecessor.

@@ -1,10 +1,11 @@
 //! Turns the messages and events of the transport into inputs for one replica.
 
+use crate::repeats::Repeats;
 use crate::replicas::Replicas;
 use crate::{Input, RaftCrate, Received, WireMessage};
-use raftwire::MemberId;
 use raftwire::raftpb::{Head, MessageType, RaftMessage};
 use raftwire::transport::{Event, MessageHandler, SnapshotReader};
+use raftwire::{GroupId, MemberId};
 use std::io;
 use std::marker::PhantomData;
 
@@ -12,6 +13,8 @@ use std::marker::PhantomData;
 pub(crate) struct Inbox<R: RaftCrate> {
     pub(crate) deliver: Box<dyn Fn(Input<R>) + Send + Sync>,
     pub(crate) replicas: Replicas,
+    pub(crate) repeats: Repeats,
+    pub(crate) group: GroupId,
     pub(crate) has_groups: bool,
 }
 
@@ -30,9 +33,10 @@ impl<R: RaftCrate> Inbox<R> {
 
 impl<R: RaftCrate> MessageHandler<WireMessage> for Inbox<R> {
     fn message(&self, host: MemberId, message: WireMessage) {
-        if lacks_entry(&message) {
+        if message.lacks_entry() {
             return;
         }
+        self.repeats.hear(host, self.group, &message);
         if self.has_groups {
             self.replicas.learn(&message.head(), host);
         }
@@ -45,12 +49,7 @@ impl<R: RaftCrate> MessageHandler<WireMessage> for Inbox<R> {
         _: &WireMessage,
         body: &mut SnapshotReader,
     ) -> io::Result<()> {
-        match io::Read::read(body, &mut [0])? {
-            0 => Ok(()),
-            _ => {
-                Err(io::Error::other("this node takes the data of a snapshot only in its message"))
-            }
-        }
+        refuse_body(body)
     }
 
     fn event(&self, event: &Event<'_>) {
@@ -60,8 +59,10 @@ impl<R: RaftCrate> MessageHandler<WireMessage> for Inbox<R> {
     }
 }
 
-/// Whether this is a proposal or a read without an entry. raft-rs never sends one, and panics if it gets one.
-fn lacks_entry(message: &WireMessage) -> bool {
-    matches!(message.head().message_type, MessageType::PROP | MessageType::READ_INDEX)
-        && message.entries().is_empty()
+/// Accepts a snapshot that has all its data in its message.
+pub(crate) fn refuse_body(body: &mut SnapshotReader) -> io::Result<()> {
+    match io::Read::read(body, &mut [0])? {
+        0 => Ok(()),
+        _ => Err(io::Error::other("this node takes the data of a snapshot only in its message")),
+    }
 }

@@ -27,6 +27,7 @@ impl<R: RaftCrate> Input<R> {
     ///
     /// A proposal fails with `ProposalDropped` unless the node leads. raft-rs would pass it on to the next leader, also after
     /// it has waited in a socket for seconds. It could then replace a newer value.
+    #[inline]
     pub fn apply<N>(self, node: &mut N) -> Result<(), R::Error>
     where
         R: Drives<N>,
@@ -57,6 +58,7 @@ impl<R: RaftCrate> Received<R> {
 
     /// Returns the message of raft-rs, which no longer counts against the budget. With prost, this copies its payloads.
     #[must_use]
+    #[inline]
     pub fn into_message(self) -> R::Message {
         R::from_wire(self.0)
     }

@@ -34,6 +34,8 @@
 //! }
 //! ```
 //!
+//! A service with many groups takes one [`Host`] instead of a network for each.
+//!
 //! All builds write the same bytes, so their nodes can be in one cluster.
 //!
 //! `examples/raft_rs.rs` runs a whole cluster, and `examples/forward.rs` writes and reads through a follower.
@@ -66,16 +68,20 @@
 
 mod calls;
 mod declare;
+mod host;
 mod inbox;
 mod input;
 mod message;
 mod network;
 mod old_network;
-mod order;
+mod peers;
+mod repeats;
 mod replicas;
+mod sender;
 
 pub use calls::{Reply, answer_calls};
 pub use declare::{Drives, RaftCrate};
+pub use host::{Arrival, Batch, Host, Outbox};
 pub use input::{Input, Received};
 pub use message::WireMessage;
 pub use network::Network;

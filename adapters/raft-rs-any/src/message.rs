@@ -32,7 +32,7 @@ pub struct Fields {
 }
 
 #[doc(hidden)]
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct WireEntry {
     pub entry_type: EntryType,
     pub term: u64,
@@ -42,8 +42,15 @@ pub struct WireEntry {
     pub sync_log: bool,
 }
 
+impl WireEntry {
+    pub(crate) fn payload_bytes(&self) -> usize {
+        [&self.data, &self.context].into_iter().flatten().map(Bytes::len).sum()
+    }
+}
+
 impl WireMessage {
     #[doc(hidden)]
+    #[inline]
     pub fn join(fields: Fields, entries: impl ExactSizeIterator<Item = WireEntry>) -> Self {
         let mut list = if entries.len() == 0 { Vec::new() } else { LISTS.take(entries.len()) };
         list.extend(entries);
@@ -51,6 +58,7 @@ impl WireMessage {
     }
 
     #[doc(hidden)]
+    #[inline]
     pub fn split(&mut self) -> (Fields, impl ExactSizeIterator<Item = WireEntry>) {
         (take(&mut self.fields), self.entries.drain(..))
     }
@@ -58,12 +66,30 @@ impl WireMessage {
     /// Returns about how much memory the message takes.
     pub(crate) fn memory_bytes(&self) -> usize {
         let len = |payload: &Option<Bytes>| payload.as_ref().map_or(0, Bytes::len);
-        let entry = |it: &WireEntry| len(&it.data) + len(&it.context);
         size_of::<Self>()
             + len(&self.fields.context)
             + self.fields.snapshot.as_ref().map_or(0, |it| len(&it.data))
             + self.entries.capacity() * size_of::<WireEntry>()
-            + self.entries.iter().map(entry).sum::<usize>()
+            + self.entries.iter().map(WireEntry::payload_bytes).sum::<usize>()
+    }
+
+    /// Returns the append that the leader would send to a follower which has the first `count` entries of this one.
+    #[cold]
+    pub(crate) fn without_first(&self, count: usize) -> Self {
+        let Fields { mut head, extras, ref context, snapshot: _ } = self.fields;
+        let (known, rest) = self.entries.split_at(count);
+        if let Some(previous) = known.last() {
+            (head.index, head.log_term) = (previous.index, previous.term);
+        }
+        let fields = Fields { head, extras, context: context.clone(), snapshot: None };
+        Self::join(fields, rest.iter().cloned())
+    }
+
+    /// Whether this is a proposal or a read without an entry. raft-rs never sends one, and panics if it gets one.
+    #[inline]
+    pub(crate) fn lacks_entry(&self) -> bool {
+        matches!(self.fields.head.message_type, MessageType::PROP | MessageType::READ_INDEX)
+            && self.entries.is_empty()
     }
 }
 

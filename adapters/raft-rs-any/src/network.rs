@@ -2,13 +2,14 @@
 
 use crate::inbox::Inbox;
 use crate::old_network::OldNetwork;
-use crate::order::send_by_peer;
+use crate::repeats::Repeats;
 use crate::replicas::Replicas;
-use crate::{Drives, Input, RaftCrate, WireMessage};
+use crate::sender::{replaces, send_to};
+use crate::{Drives, Input, RaftCrate, WireMessage, peers};
 use raftwire::raftpb::{MessageType, RaftMessage};
 use raftwire::transport::{
-    Burst, MessageHandler, PeerUrl, SendError, SentSnapshot, SnapshotBody, Transport,
-    TransportConfig, TransportError,
+    Burst, MessageHandler, SendError, SentSnapshot, SnapshotBody, Transport, TransportConfig,
+    TransportError,
 };
 use raftwire::{GroupId, MemberId};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -22,7 +23,6 @@ use tokio::runtime::Handle;
 #[derive(Clone)]
 pub struct Network<R: RaftCrate> {
     transport: Transport<WireMessage>,
-    group: GroupId,
     pub(crate) runtime: Handle,
     pub(crate) inbox: Arc<Inbox<R>>,
     old: Option<Arc<OldNetwork<R>>>,
@@ -53,7 +53,7 @@ impl<R: RaftCrate> Network<R> {
     /// Creates the network of one group on a transport of your own. `deliver` is as for [`start`](Self::start).
     ///
     /// Pass its [`handler`](Self::handler) to a [`GroupRouter`](raftwire::transport::GroupRouter), or call it from your
-    /// own handler.
+    /// own handler. With hundreds of groups, a [`Host`](crate::Host) takes less CPU time.
     pub fn new(
         transport: &Transport<WireMessage>,
         group: GroupId,
@@ -61,9 +61,15 @@ impl<R: RaftCrate> Network<R> {
         deliver: impl Fn(Input<R>) + Send + Sync + 'static,
     ) -> Self {
         let (replicas, has_groups) = (Replicas::default(), transport.config().has_groups);
-        let inbox = Arc::new(Inbox { deliver: Box::new(deliver), replicas, has_groups });
+        let inbox = Arc::new(Inbox {
+            deliver: Box::new(deliver),
+            replicas,
+            repeats: Repeats::default(),
+            group,
+            has_groups,
+        });
         let (transport, runtime) = (transport.clone(), runtime.clone());
-        Self { transport, group, runtime, inbox, old: None }
+        Self { transport, runtime, inbox, old: None }
     }
 
     /// Passes the messages for peers without raftwire to `send`. Call it before you add peers or clone the network.
@@ -106,26 +112,7 @@ impl<R: RaftCrate> Network<R> {
     /// With this crate's feature `tracing` or `log`, this method also logs the error as a warning.
     /// You can then ignore the result while you apply a log entry.
     pub fn set_peer(&self, host: u64, address: impl fmt::Display) -> io::Result<()> {
-        let result = self.try_set_peer(host, &address);
-        #[cfg(feature = "tracing")]
-        if let Err(error) = &result {
-            // Use `Debug`, so that a line break in the address cannot split the log line.
-            tracing::warn!(peer = host, error = ?error.to_string(), "cannot add a peer");
-        }
-        result
-    }
-
-    fn try_set_peer(&self, host: u64, address: &dyn fmt::Display) -> io::Result<()> {
-        let config = self.transport.config();
-        if config.id.0 == host {
-            return Ok(());
-        }
-        let address = address.to_string();
-        let url = PeerUrl::from_address(&address, config.has_tls()).map_err(|error| {
-            let text = format!("invalid address \"{address}\" of node {host}: {error}");
-            io::Error::new(io::ErrorKind::InvalidInput, text)
-        })?;
-        Ok(self.transport.set_peer(MemberId(host), &[url])?)
+        peers::set_peer(&self.transport, host, &address)
     }
 
     /// Says on which host a replica of this group runs. By default, a replica has the id of its host.
@@ -162,7 +149,7 @@ impl<R: RaftCrate> Network<R> {
     ///
     /// The proposals that a follower forwards keep their order, whatever their sizes. None is held for a later leader, or sent again.
     pub fn send(&self, messages: impl IntoIterator<Item = R::Message>) {
-        self.send_all(messages, |_| false);
+        self.send_all(None, messages, |_| false);
     }
 
     /// Does what [`send`](Self::send) does, with fewer writes, for a caller that has the `RawNode`.
@@ -172,16 +159,18 @@ impl<R: RaftCrate> Network<R> {
     where
         R: Drives<N>,
     {
-        self.send_all(messages, |to| self.group == GroupId(0) && R::is_straggler(node, to));
+        self.send_all(None, messages, |to| {
+            self.inbox.group == GroupId(0) && R::is_straggler(node, to)
+        });
     }
 
-    /// Sends all messages within a [burst](Transport::burst) of this transport, so that many groups share one write.
+    /// Does what [`send`](Self::send) does, within a [burst](Transport::burst) of this transport, so that many groups share one write.
     pub fn send_in(
         &self,
         burst: &Burst<'_, WireMessage>,
         messages: impl IntoIterator<Item = R::Message>,
     ) {
-        messages.into_iter().for_each(|message| self.send_one(burst, message, false));
+        self.send_all(Some(burst), messages, |_| false);
     }
 
     /// Sends a `MsgSnapshot` that has a separate body, or that you may want to cancel. An input reports the outcome.
@@ -197,60 +186,63 @@ impl<R: RaftCrate> Network<R> {
         message: R::Message,
         body: SnapshotBody,
     ) -> Result<SentSnapshot, SendError> {
-        let head = R::head(&message);
-        let host = self.inbox.replicas.host_of(head.to.0);
+        let host = self.inbox.replicas.host_of(R::head(&message).to.0);
         self.post_snapshot(host, &R::to_wire(message), body)
-            .inspect_err(|_| self.inbox.report_unsent(&head))
     }
 
+    /// Without a `burst`, each node gets one of its own. So the first node can start while the next one's messages are encoded.
     fn send_all(
         &self,
+        burst: Option<&Burst<'_, WireMessage>>,
         messages: impl IntoIterator<Item = R::Message>,
         is_straggler: impl Fn(u64) -> bool,
     ) {
-        send_by_peer::<R>(&self.transport, messages, is_straggler, |burst, message, may_wait| {
-            self.send_one(burst, message, may_wait);
+        let (head, host_of) = (R::head, |to: MemberId| self.inbox.replicas.host_of(to.0));
+        // Collecting a `Vec` does not allocate.
+        let mut messages = Vec::from_iter(messages);
+        // Slow followers come last.
+        messages.sort_by_key(|message| (is_straggler(head(message).to.0), head(message).to));
+        messages.dedup_by(|later, earlier| {
+            replaces(&head(later), &head(earlier)).then(|| std::mem::swap(later, earlier)).is_some()
         });
-    }
-
-    fn send_one(&self, burst: &Burst<'_, WireMessage>, message: R::Message, may_wait: bool) {
-        let host = self.inbox.replicas.host_of(R::head(&message).to.0);
-        let message = match &self.old {
-            Some(old) => old.divert(self, host, message),
-            None => Some(message),
-        };
-        if let Some(message) = message {
-            self.send_wire(burst, host, &R::to_wire(message), may_wait);
+        if let Some(old) = &self.old {
+            let divert = |message| old.divert(self, host_of(head(&message).to), message);
+            messages = messages.into_iter().filter_map(divert).collect();
+        }
+        for snapshot in messages.extract_if(.., |it| head(it).message_type == MessageType::SNAP) {
+            let _ = self.send_snapshot(snapshot, SnapshotBody::empty());
+        }
+        for same_node in messages.chunk_by_mut(|first, second| head(first).to == head(second).to) {
+            let to = head(&same_node[0]).to;
+            let wire = same_node.iter_mut().map(|message| R::to_wire(std::mem::take(message)));
+            let mut own = None;
+            let burst = burst.unwrap_or_else(|| own.insert(self.transport.burst()));
+            self.send_wire(burst, host_of(to), is_straggler(to.0), wire);
         }
     }
 
+    /// Sends messages that are no snapshots. With `may_wait`, the appends among them may be deferred.
     pub(crate) fn send_wire(
         &self,
         burst: &Burst<'_, WireMessage>,
         host: MemberId,
-        message: &WireMessage,
         may_wait: bool,
+        messages: impl Iterator<Item = WireMessage>,
     ) {
-        let head = message.head();
-        let sent = match head.message_type {
-            MessageType::SNAP => self.post_snapshot(host, message, SnapshotBody::empty()).map(drop),
-            _ => burst.send_for_raft_rs(self.group, host, message, may_wait),
-        };
-        if sent.is_err() {
-            self.inbox.report_unsent(&head);
-        } else if head.message_type == MessageType::HEARTBEAT_RESP {
-            // raft-rs has accepted this leader. A new node may know it only from its requests, and so has no streams.
-            let _ = self.transport.adopt_remote(host);
+        let Inbox { repeats, group, .. } = &*self.inbox;
+        for refusal in send_to(burst, repeats, host, may_wait, messages.map(|it| (*group, it))) {
+            self.inbox.report_unsent(&refusal.head);
         }
     }
 
-    fn post_snapshot(
+    pub(crate) fn post_snapshot(
         &self,
         host: MemberId,
         message: &WireMessage,
         body: SnapshotBody,
     ) -> Result<SentSnapshot, SendError> {
-        let sent = self.transport.send_snapshot_in(self.group, host, message, body)?;
+        let sent = self.transport.send_snapshot_in(self.inbox.group, host, message, body);
+        let sent = sent.inspect_err(|_| self.inbox.report_unsent(&message.head()))?;
         // The transport's event names only the host, which may have another replica by then.
         let (inbox, replica, same) = (self.inbox.clone(), message.head().to.0, sent.clone());
         self.runtime
@@ -261,6 +253,6 @@ impl<R: RaftCrate> Network<R> {
 
 impl<R: RaftCrate> fmt::Debug for Network<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Network").field("group", &self.group).finish_non_exhaustive()
+        f.debug_struct("Network").field("group", &self.inbox.group).finish_non_exhaustive()
     }
 }

@@ -7,6 +7,7 @@ use crate::message::Fields;
 use crate::{Network, RaftCrate, WireMessage};
 use raftwire::MemberId;
 use raftwire::raftpb::{Head, MessageType, RaftMessage};
+use raftwire::transport::SnapshotBody;
 use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -121,7 +122,10 @@ impl<R: RaftCrate> OldNetwork<R> {
             for message in messages {
                 match transport.is_presumed_old(host) {
                     Some(true) => (self.send)(R::from_wire(message)),
-                    Some(false) => network.send_wire(&burst, host, &message, false),
+                    Some(false) if message.head().message_type == MessageType::SNAP => {
+                        let _ = network.post_snapshot(host, &message, SnapshotBody::empty());
+                    }
+                    Some(false) => network.send_wire(&burst, host, false, std::iter::once(message)),
                     None => network.inbox.report_unsent(&message.head()),
                 }
             }

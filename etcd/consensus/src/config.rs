@@ -4,7 +4,7 @@ use crate::milestone::Milestone;
 use raftwire::buf::{Pool, PoolConfig};
 use raftwire::raftpb::Dialect;
 use raftwire::tls::Tls;
-use raftwire::transport::{HttpHandler, PeerUrl, Polling};
+use raftwire::transport::{HttpHandler, PeerUrl};
 use raftwire::{ClusterId, MemberId};
 use raftwire_storage::snap::SNAPSHOTS_KEPT;
 use raftwire_storage::wal::WalOptions;
@@ -86,10 +86,6 @@ pub struct NodeConfig {
     pub dialect: Dialect,
     /// The memory that messages are received into. By default the member has a pool of its own.
     pub pool: Pool,
-    /// Whether stream readers busy-poll before they sleep. By default they sleep at once.
-    ///
-    /// [`Polling::Adaptive`] saves the time to wake the thread, and may keep one core busy.
-    pub polling: Polling,
     /// The runtime of the clients, if they are not on the member's thread. None by default.
     ///
     /// The member wakes it once for all answers of a turn. Otherwise it wakes each client by itself.
@@ -221,7 +217,6 @@ impl NodeConfig {
             trusts_network: false,
             dialect: Dialect::V3_6,
             pool: Pool::new(PoolConfig::default()),
-            polling: Polling::Never,
             clients: None,
             request_timeout: Duration::from_secs(5),
             request_bytes_max: 3 << 19,

@@ -5,6 +5,7 @@ mod bare;
 #[path = "../src/grpc.rs"]
 mod grpc;
 #[path = "../src/ledger.rs"]
+#[allow(dead_code, reason = "a part is only for many groups")]
 mod ledger;
 #[path = "../src/node.rs"]
 mod node;

@@ -14,7 +14,8 @@ use super::socket;
 
 pub(super) const ABOUT: &str = "Streams of gRPC, with the settings of the part stream. Messages that \
     wait are written together, and received payloads are not copied again. openraft's appends are \
-    one stream in each direction. raft-rs's messages are one stream to each node.";
+    one stream in each direction. raft-rs's messages are one stream to each node. With many groups, one \
+    message of gRPC has all that a pass over the groups sends to that node.";
 
 pub(super) const PATH: &str = "/raftwire.bench.Raft/Call";
 

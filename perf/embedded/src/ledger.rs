@@ -28,6 +28,14 @@ impl Ledger {
             self.applied.add(index, key, value);
         }
     }
+
+    pub(super) fn record_in_group(&mut self, group: u64, index: u64, value: &[u8]) {
+        if self.skips_first && self.applied.index == 0 {
+            self.applied.index = 1;
+        } else {
+            self.applied.add_in_group(group, index, value);
+        }
+    }
 }
 
 /// A snapshot only lets openraft drop entries. No node gets one.

@@ -67,6 +67,8 @@ pub enum Kind {
     Openraft(Network, Commands),
     Openraft09(Network, Commands),
     RaftRs(Network),
+    /// raft-rs with this many groups. The first node leads all of them.
+    ManyGroups(Network, u32),
     /// No raft, only its messages, in this many groups. With 0 the transport has no groups.
     Groups(u32),
 }
@@ -132,7 +134,7 @@ pub struct Connect {
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Load {
-    /// How many values are on their way at a time.
+    /// How many values are on their way at a time. With 0, many groups only send heartbeats.
     pub window: usize,
     pub bytes: u32,
     pub time: Duration,
@@ -144,6 +146,12 @@ pub struct Load {
 pub struct Done {
     pub operations: u64,
     pub seconds: f64,
+}
+
+/// Starts or stops the ticks of many groups. A cluster that ticks would take CPU time from the other contenders.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Ticks {
+    pub are_on: bool,
 }
 
 /// Asks a node what it has applied, once it has reached the entry `index`.
@@ -166,11 +174,22 @@ pub struct Applied {
 impl Applied {
     #[inline]
     pub fn add(&mut self, index: u64, key: u64, value: &[u8]) {
-        // This is FNV-1a on whole numbers.
-        let mix = |sum: u64, number: u64| u64::wrapping_mul(sum ^ number, 0x100_0000_01b3);
-        let checksum = [index, key, value.len() as u64].into_iter().fold(self.checksum, mix);
+        let checksum = mix(self.checksum, [index, key, value.len() as u64]);
         *self = Self { index, count: self.count + 1, checksum };
     }
+
+    /// Adds a value of one of many groups. The groups have no order among each other, so `index` only counts the values.
+    #[inline]
+    pub fn add_in_group(&mut self, group: u64, index: u64, value: &[u8]) {
+        let checksum = self.checksum.wrapping_add(mix(0, [group, index, value.len() as u64]));
+        *self = Self { index: self.index + 1, count: self.count + 1, checksum };
+    }
+}
+
+/// This is FNV-1a on whole numbers.
+#[inline]
+fn mix(start: u64, numbers: [u64; 3]) -> u64 {
+    numbers.into_iter().fold(start, |sum, number| u64::wrapping_mul(sum ^ number, 0x100_0000_01b3))
 }
 
 /// The successful writes to sockets.

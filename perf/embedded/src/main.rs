@@ -5,6 +5,7 @@ mod batcher;
 mod groups;
 mod grpc;
 mod ledger;
+mod many_groups;
 mod node;
 mod openraft;
 mod openraft_09;
@@ -65,6 +66,9 @@ async fn start(
             Arc::new(openraft_09::start(id, network, shape, port, &url, ledger).await?)
         }
         Kind::RaftRs(network) => Arc::new(raft_rs::start(id, network, port, ledger)?),
+        Kind::ManyGroups(network, count) => {
+            Arc::new(many_groups::start(id, network, count, port, ledger)?)
+        }
         Kind::Groups(count) => Arc::new(groups::start(id, count, port)?),
     })
 }

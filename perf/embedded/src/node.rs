@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use raftwire::transport::PeerStats;
-use raftwire_embedded::Load;
+use raftwire_embedded::{Load, Ticks};
 use tokio::sync::mpsc::{self, UnboundedSender};
 
 pub(super) type Outcome<T> = Result<T, raftwire_services::BoxError>;
@@ -28,6 +28,9 @@ pub(super) trait Node: Send + Sync {
     fn announce_commit(&self) -> BoxFuture<'_, Outcome<()>> {
         Box::pin(async { Ok(()) })
     }
+
+    /// Starts or stops the ticks, if the node has any.
+    fn set_ticks(&self, _: Ticks) {}
 
     /// Returns the statistics of raftwire. They are empty on any other network.
     fn peers(&self) -> Vec<PeerStats>;

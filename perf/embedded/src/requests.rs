@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use raftwire::transport::Driver;
 use raftwire_count::allocator::{self, Counting};
-use raftwire_embedded::{Await, Connect, Done, LEADER, Load, Start, Url, Writes};
+use raftwire_embedded::{Await, Connect, Done, LEADER, Load, Start, Ticks, Url, Writes};
 use raftwire_services::Shared;
 use rustix::time::{ClockId, clock_gettime};
 use serde::Deserialize;
@@ -29,6 +29,7 @@ enum Request {
     Start(Start),
     Connect(Connect),
     Run(Load),
+    Ticks(Ticks),
     Applied(Await),
     Latencies,
     Usage,
@@ -78,6 +79,10 @@ fn answer(request: Request, driver: &Driver, nodes: &mut Nodes) -> Outcome<Value
             let began = Instant::now();
             let operations = run_on(driver, async move { node.run(load).await })?;
             json!(Done { operations, seconds: began.elapsed().as_secs_f64() })
+        }
+        Request::Ticks(ticks) => {
+            nodes.values().for_each(|(node, _)| node.set_ticks(ticks));
+            json!({})
         }
         Request::Applied(Await { id, index }) => {
             let (node, ledger) = node(id)?;

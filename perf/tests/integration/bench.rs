@@ -68,26 +68,16 @@ fn measures_and_plots_the_failure_of_a_leader() {
 #[test]
 fn measures_every_transport_between_two_processes() {
     let report = measure("stream", &["--shape", "1x64", "--duration", "5ms"]);
-    let all = [
-        "raftwire",
-        "plain prost",
-        "tonic",
-        "bare socket",
-        "raftwire, polling",
-        "raftwire, sleeping",
-        "raftwire, adaptive",
-    ];
+    let all = ["raftwire", "plain prost", "tonic", "bare socket"];
     let about = list(&report["parts"][0], "contenders").iter();
     assert_eq!(about.map(|about| text(about, "contender")).collect::<Vec<_>>(), all);
 
     let rows = list(&report, "rows");
     let measured: BTreeSet<(&str, &str)> =
         rows.iter().map(|row| (text(row, "operation"), text(row, "contender"))).collect();
-    let mut expected: BTreeSet<(&str, &str)> =
-        all.map(|contender| ("round trip", contender)).into();
-    expected.insert(("send by requests", "raftwire"));
-    for operation in ["send", "send, few answers"] {
-        expected.extend(all[..4].iter().map(|contender| (operation, *contender)));
+    let mut expected = BTreeSet::from([("send by requests", "raftwire")]);
+    for operation in ["send", "send, few answers", "round trip"] {
+        expected.extend(all.map(|contender| (operation, contender)));
     }
     assert_eq!(measured, expected);
     let has_syscalls = report["parts"][0]["conditions"]["syscalls_by"] != "not measured";
@@ -613,6 +603,22 @@ fn embed_measures_a_service_beside_unary_calls() {
             assert!(expect(row, "max") > 500.0, "a commit takes a round trip or more: {row}");
         }
     }
+}
+
+#[test]
+fn embed_measures_many_groups_beside_a_tonic_that_batches() {
+    let report = measure("embed", &["--many-groups=200", "--proposers=8", "--duration=200ms"]);
+    let loads = [
+        ("tick of an idle group", "200 groups"),
+        ("commit in many groups", "200 groups, 8 proposers"),
+    ];
+    let expected = loads.map(|(operation, input)| {
+        ["raftwire", "tonic", "bare raft"].map(|name| [operation, input, name])
+    });
+    assert_eq!(columns(&report, ["operation", "input", "contender"]), expected.concat());
+    let rows = list(&report, "rows");
+    assert!(expect(&rows[0], "sent") < expect(&rows[1], "sent"), "{rows:?}");
+    assert!(rows[3..5].iter().all(|row| expect(row, "sent") > 2.0 * 256.0), "{rows:?}");
 }
 
 #[test]

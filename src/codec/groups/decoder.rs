@@ -2,7 +2,7 @@
 //!
 //! `mod.rs` draws the frames. `transport/handler/group_router.rs` passes the messages to their groups.
 
-use super::{APP_ENTRIES, LINK_HEARTBEAT, MESSAGE, inner_config};
+use super::{APP_ENTRIES, LINK_HEARTBEAT, MESSAGE, inner_config, short};
 use crate::buf::{Need, PayloadSlicer, Reader, ReceiveBuffer};
 use crate::codec::config::Members;
 use crate::codec::msgappv2::{self, State};
@@ -31,6 +31,7 @@ pub struct Decoder<M: RaftMessage> {
     /// The kind of the frame whose prefix was read, until the frame is complete.
     within: Option<FrameKind>,
     group: GroupId,
+    may_drop_fields: bool,
     progress: Progress,
 }
 
@@ -42,6 +43,7 @@ impl<M: RaftMessage> Decoder<M> {
     pub fn new(config: CodecConfig) -> Self {
         let config = inner_config(config);
         Self {
+            may_drop_fields: config.may_drop_fields,
             appends: msgappv2::Decoder::new(config.clone()),
             messages: message::Decoder::new(config),
             within: None,
@@ -61,12 +63,59 @@ impl<M: RaftMessage> Decoder<M> {
         self.within.is_some()
     }
 
+    /// Adds messages to `batch` until it has `len_max`, or [`decode`](Self::decode) would return `None`.
+    #[cfg(any(feature = "net", feature = "__fuzzing"))]
+    pub(crate) fn decode_batch(
+        &mut self,
+        received: &mut ReceiveBuffer,
+        batch: &mut Vec<(GroupId, M)>,
+        len_max: usize,
+    ) -> Result<(), DecodeError> {
+        let (input, slicer) = received.parts();
+        loop {
+            if self.within.is_none() && self.progress.failed.is_none() {
+                let (mut reader, mut len) = (Reader::new(input), 0);
+                // After a failed check, `decode_any` reads the frame again, and returns the error.
+                while batch.len() < len_max
+                    && let Some((group, head)) = short::read(&mut reader)
+                    && short::check::<M>(head, self.may_drop_fields, 0).is_ok()
+                {
+                    batch.push((group, Parts::plain(head, Vec::new(), None)));
+                    len = reader.span().start;
+                }
+                self.skip(len, input, slicer);
+                self.progress.end_frame(1);
+            }
+            if batch.len() >= len_max {
+                return Ok(());
+            }
+            match self.decode_any(input, slicer) {
+                Ok(Some(frame)) => batch.push((self.group, frame.message)),
+                other => return other.map(drop),
+            }
+        }
+    }
+
+    #[inline]
+    fn skip(&mut self, len: usize, input: &mut BytesMut, slicer: &mut PayloadSlicer) {
+        input.advance(len);
+        self.progress.parsed(len, slicer);
+    }
+
     fn decode_frame(
         &mut self,
         input: &mut BytesMut,
         slicer: &mut PayloadSlicer,
     ) -> Decoded<Frame<M>> {
         if self.within.is_none() {
+            let mut reader = Reader::new(input);
+            if let Some((group, head)) = short::read(&mut reader) {
+                short::check::<M>(head, self.may_drop_fields, self.progress.offset)?;
+                self.group = group;
+                self.skip(reader.span().start, input, slicer);
+                let (kind, message) = (FrameKind::Message, Parts::plain(head, Vec::new(), None));
+                return Ok(Some(self.progress.frame(kind, message, Deviations::default(), 1)));
+            }
             self.within = self.read_prefix(input, slicer)?;
         }
         let mut decoded = match self.within {
@@ -108,9 +157,11 @@ impl<M: RaftMessage> Decoder<M> {
             LINK_HEARTBEAT => (FrameKind::LinkHeartbeat, &[]),
             APP_ENTRIES => (FrameKind::AppEntries, &["group", "from", "to", "term", "index"]),
             MESSAGE => (FrameKind::Message, &["group"]),
+            // A whole short frame never gets here. So one of its varints is incomplete or malformed.
+            _ if short::is_short(kind) => (FrameKind::Message, &short::FIELDS),
             _ => return Err(unknown(kind, offset)),
         };
-        let mut numbers = [0; 5];
+        let mut numbers = [0; short::FIELDS.len()];
         for (number, field) in numbers.iter_mut().zip(fields) {
             *number = match reader.varint(field) {
                 Ok(number) => number,
@@ -118,7 +169,7 @@ impl<M: RaftMessage> Decoder<M> {
                 Err(error) => return Err(error.shifted(offset)),
             };
         }
-        let [group, from, to, term, index] = numbers;
+        let [group, from, to, term, index, ..] = numbers;
         let len = reader.input.span().start;
         let end = offset + len as u64;
         match (kind, reader.input.u8()) {
@@ -131,8 +182,7 @@ impl<M: RaftMessage> Decoder<M> {
             _ => self.messages.progress.begin(end),
         }
         self.group = GroupId(group);
-        input.advance(len);
-        self.progress.parsed(len, slicer);
+        self.skip(len, input, slicer);
         Ok(Some(kind))
     }
 

@@ -2,7 +2,7 @@
 //!
 //! It writes only the prefix that `mod.rs` draws. The encoders of etcd's streams write the rest.
 
-use super::{APP_ENTRIES, LINK_HEARTBEAT, MESSAGE, inner_config};
+use super::{APP_ENTRIES, LINK_HEARTBEAT, MESSAGE, inner_config, short};
 use crate::GroupId;
 use crate::buf::WriteQueue;
 use crate::codec::config::Members;
@@ -23,6 +23,7 @@ use crate::raftpb::{
 pub struct Encoder {
     appends: msgappv2::Encoder,
     messages: message::Encoder,
+    has_short_frames: bool,
 }
 
 impl Encoder {
@@ -31,7 +32,15 @@ impl Encoder {
     pub fn new(config: CodecConfig) -> Self {
         let config = inner_config(config);
         let appends = msgappv2::Encoder::new(config.clone());
-        Self { appends, messages: message::Encoder::new(config) }
+        Self { appends, messages: message::Encoder::new(config), has_short_frames: false }
+    }
+
+    /// Chooses whether a message that has only numbers gets a short frame. A heartbeat then takes 9 bytes instead of 21.
+    ///
+    /// A decoder reads these frames from release 0.2.0 on. Their kind is [`FrameKind::Message`].
+    #[must_use]
+    pub fn with_short_frames(self, has_short_frames: bool) -> Self {
+        Self { has_short_frames, ..self }
     }
 
     /// Queues a message of `group`, and returns the kind of its frame.
@@ -40,7 +49,24 @@ impl Encoder {
     ///
     /// The message is above a limit, has a field that the dialect lacks, or is a `MsgApp` whose
     /// entries do not follow its index and term. Then nothing is queued.
+    #[inline]
     pub fn encode<M: RaftMessage>(
+        &mut self,
+        group: GroupId,
+        message: &M,
+        queue: &mut WriteQueue,
+    ) -> Result<FrameKind, EncodeError> {
+        if self.has_short_frames
+            && !message.head().is_link_heartbeat()
+            && let Some((kind, numbers)) = short::frame(group, message)
+        {
+            put_prefix(kind, numbers, queue);
+            return Ok(FrameKind::Message);
+        }
+        self.encode_long(group, message, queue)
+    }
+
+    fn encode_long<M: RaftMessage>(
         &mut self,
         group: GroupId,
         message: &M,

@@ -4,7 +4,10 @@
 //! 00                                                                  link heartbeat
 //! 01 | varints: group, from, to, term, index | an AppEntries frame of msgappv2
 //! 02 | varint: group                         | a frame of the message stream
+//! 80 + type | varints: group, from, to, term, logTerm, index, commit   a short frame
 //! ```
+//!
+//! An encoder writes short frames only [if you ask for them](Encoder::with_short_frames).
 //!
 //! A frame carries the state that [`msgappv2`](super::msgappv2) keeps at both ends. That takes about
 //! ten bytes. In return neither end knows anything about a group between two frames, so a group costs
@@ -44,6 +47,7 @@
 mod decoder;
 #[allow(clippy::indexing_slicing, reason = "it writes bytes of this member")]
 mod encoder;
+mod short;
 
 pub use decoder::Decoder;
 pub use encoder::Encoder;
@@ -54,6 +58,8 @@ use crate::MemberId;
 const LINK_HEARTBEAT: u8 = 0;
 const APP_ENTRIES: u8 = 1;
 const MESSAGE: u8 = 2;
+/// The other seven bits have the type of the message.
+const SHORT: u8 = 0x80;
 
 /// Returns the settings for the frames within frames. Their member ids come from each frame.
 fn inner_config(config: CodecConfig) -> CodecConfig {

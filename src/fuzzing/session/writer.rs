@@ -171,6 +171,11 @@ impl<'a> Writer<'a> {
                 self.group_prefix(2, &[]);
                 self.whole(kind == 8);
             }
+            Format::Groups if (6..8).contains(&kind) => {
+                let (kind, (term, index)) = (0x80 | self.choices.byte(), self.state);
+                let (log_term, commit) = (self.choices.number(), self.choices.number());
+                self.group_prefix(kind, &[self.from, self.to, term, log_term, index, commit]);
+            }
             Format::Groups => {
                 if self.choices.one_in(8) {
                     (self.from, self.to) = (self.choices.number(), self.choices.number());

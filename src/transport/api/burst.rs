@@ -2,9 +2,10 @@
 //!
 //! A burst holds no message. Each one goes into its queue in `send` at once.
 
-use crate::raftpb::{MessageType, RaftMessage};
+use crate::raftpb::RaftMessage;
+use crate::transport::peer::outlet::Outlet;
 use crate::transport::send::Sending;
-use crate::transport::{MessageClass, SendError, StreamKind, Transport};
+use crate::transport::{MessageClass, SendError, Transport};
 use crate::{GroupId, MemberId};
 use std::fmt;
 
@@ -24,31 +25,46 @@ impl<M: RaftMessage> Burst<'_, M> {
         self.transport.peers.send(peer, message, Sending { wakes: false, ..Sending::of(group) })
     }
 
-    /// Sends a message of raft-rs, without entries that are already on their way. With `may_wait`, an append may be delayed.
-    #[doc(hidden)]
-    pub fn send_for_raft_rs(
+    /// Does what [`send_in`](Self::send_in) does for each message, with one look-up of the peer.
+    ///
+    /// Neighbours of the same [class](crate::transport::MessageClass) also share a lock. The writer waits for that lock, so
+    /// pass a few hundred messages at a time.
+    ///
+    /// # Errors
+    ///
+    /// Returns the position and the error of each message that was not queued. All others are queued.
+    pub fn send_all(
         &self,
-        group: GroupId,
-        to: MemberId,
-        message: &M,
-        may_wait: bool,
-    ) -> Result<(), SendError> {
-        let peer = || self.transport.peers.receiver(to).ok_or(SendError::UnknownPeer);
-        match message.head().message_type {
-            MessageType::APP => {
-                let peer = peer()?;
-                self.transport.peers.wake(&peer);
-                let is_deferred =
-                    may_wait && peer.may_defer() && peer.queue(StreamKind::MsgApp).defer(message);
-                let sending = Sending { wakes: false, is_deferred, ..Sending::of(group) };
-                let sent = peer.repeats.send(&peer, message, sending);
-                return sent
-                    .inspect_err(|error| peer.drops.refused(to, MessageClass::Append, *error));
-            }
-            MessageType::HEARTBEAT => peer()?.repeats.expect(),
-            _ => {}
-        }
-        self.send_in(group, to, message)
+        peer: MemberId,
+        messages: &[(GroupId, M)],
+    ) -> Result<(), Vec<(usize, SendError)>> {
+        let refused = self.with_outlet(peer, |outlet| {
+            let refusal = |(at, (group, message)): (usize, &(GroupId, M))| {
+                let error =
+                    outlet.send(message, Sending { wakes: false, ..Sending::of(*group) }).err()?;
+                outlet.count_refusal(MessageClass::of(message.head().message_type), error);
+                Some((at, error))
+            };
+            Vec::from_iter(messages.iter().enumerate().filter_map(refusal))
+        });
+        let unknown = || (0..messages.len()).map(|at| (at, SendError::UnknownPeer)).collect();
+        let refused = refused.unwrap_or_else(unknown);
+        if refused.is_empty() { Ok(()) } else { Err(refused) }
+    }
+
+    /// Lets an adapter send to one peer. Returns `None` if the peer is unknown.
+    ///
+    /// `send` runs under the lock of a queue, so it must not call the transport or the application.
+    #[doc(hidden)]
+    #[inline]
+    pub fn with_outlet<T>(
+        &self,
+        peer: MemberId,
+        send: impl FnOnce(&mut Outlet<'_>) -> T,
+    ) -> Option<T> {
+        let peers = &self.transport.peers;
+        let peer = peers.receiver(peer)?;
+        Some(send(&mut Outlet::new(peers, &peer)))
     }
 
     /// Returns the transport of this burst.

@@ -28,8 +28,7 @@ pub struct Driver {
 
 /// How many tasks run between two checks for socket events.
 ///
-/// This is half of tokio's default. It makes busy-polling readers react sooner, and hardly costs more calls on
-/// a busy link.
+/// This is half of tokio's default, so a reader notices its bytes sooner. It hardly costs more calls on a busy link.
 const EVENT_INTERVAL: u32 = 31;
 
 /// Tasks that another thread has woken alternate with those that this thread has woken.

@@ -117,9 +117,6 @@ impl<M: RaftMessage> Transport<M> {
     /// writer has passed up to four batches to its socket. A full batch has 1 MiB, or 256 KiB for large
     /// messages on the `message` stream. If the socket has no room, it accepts the rest later.
     ///
-    /// With [`is_duplex`](TransportConfig::is_duplex) and without TLS, `send` itself may write an append or its answer. It does
-    /// so while they come one at a time.
-    ///
     /// Yielding once is not enough on a runtime with several threads, in the future passed to `block_on`,
     /// and for a writer that was woken by `send` on another thread.
     #[inline]

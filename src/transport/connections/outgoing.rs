@@ -20,6 +20,7 @@ pub(super) struct Outgoing {
     pub(super) reader: Claim,
     /// Whether the reader is raftwire, and not etcd.
     pub(super) is_raftwire: bool,
+    pub(super) reads_short_frames: bool,
 }
 
 impl Outgoing {
@@ -41,7 +42,7 @@ impl Outgoing {
         let writer = StreamWriter::attach(
             &socket,
             peer.queue(kind),
-            Encoder::stream(self.codec, codec),
+            Encoder::stream(self.codec, codec).with_short_frames(self.reads_short_frames),
             peer.counters(kind),
             &config.timeouts,
             self.carriage,

@@ -11,7 +11,7 @@ use super::outgoing::Outgoing;
 use crate::transport::net::client::HttpClient;
 use crate::transport::peer::Peer;
 use crate::transport::peer::contact::Claim;
-use crate::transport::protocol::identity::Process;
+use crate::transport::protocol::identity::{Process, reads_short_frames};
 use crate::transport::protocol::request::push_request;
 use crate::transport::send::Carriage;
 use crate::transport::{BoxSocket, ConnectionError, Purpose, StreamKind, TransportMessage};
@@ -42,16 +42,7 @@ pub(crate) async fn push_streams<M: TransportMessage>(
         };
         pause = match pushed {
             _ if peer.is_closed() => return,
-            Ok(Some((socket, reader))) => {
-                let (codec, carriage) = (context.identity.codec(kind), Carriage::Chunked);
-                let stream = Outgoing {
-                    codec,
-                    carriage,
-                    is_packed: false,
-                    answers: None,
-                    reader,
-                    is_raftwire: true,
-                };
+            Ok(Some((socket, stream))) => {
                 stream.write(&context, &peer, socket).await;
                 if peer.queue(kind).is_open() { redial.wait_max } else { redial.wait_min }
             }
@@ -66,7 +57,7 @@ async fn open<M: TransportMessage>(
     context: &TaskContext<M>,
     peer: &Peer,
     kind: StreamKind,
-) -> Option<(BoxSocket, Claim)> {
+) -> Option<(BoxSocket, Outgoing)> {
     let (url, config) = (peer.contact().url()?, &context.config);
     let opening = async {
         let mut client = HttpClient::dial_for(Purpose::Upgrade, context, peer, &url).await.ok()?;
@@ -74,7 +65,16 @@ async fn open<M: TransportMessage>(
         let head = client.get(&request, &config.head, config.timeouts.head).await.ok()?;
         let process = Some(Process::of(&head.headers).filter(|_| head.status == 101)?);
         peer.contact().found(&url, process);
-        Some((client.socket, Claim { process, ..Claim::default() }))
+        let stream = Outgoing {
+            codec: context.identity.codec(kind),
+            carriage: Carriage::Chunked,
+            is_packed: false,
+            answers: None,
+            reader: Claim { process, ..Claim::default() },
+            is_raftwire: true,
+            reads_short_frames: reads_short_frames(&head.headers),
+        };
+        Some((client.socket, stream))
     };
     peer.while_at(&url, opening).await.ok()?
 }

@@ -53,6 +53,22 @@ pub trait MessageHandler<M>: Send + Sync + 'static {
         }
     }
 
+    /// Returns whether the streams of a transport with groups call [`batch`](Self::batch). False by default.
+    ///
+    /// A stream then asks [`poll_ready`](Self::poll_ready) once for each batch, and never [`poll_group_ready`](Self::poll_group_ready).
+    /// Snapshots and posted messages still arrive one by one, in [`group_message`](Self::group_message).
+    fn takes_batches(&self) -> bool {
+        false
+    }
+
+    /// Handles the messages that one read has brought, each with its group. There are 1 to 1024 of them, in the order of the stream.
+    ///
+    /// To pass them to another thread, swap the list for an empty one. The transport drops the messages that remain in it.
+    /// By default each message goes to [`group_message`](Self::group_message).
+    fn batch(&self, from: MemberId, messages: &mut Vec<(GroupId, M)>) {
+        messages.drain(..).for_each(|(group, message)| self.group_message(from, group, message));
+    }
+
     /// Saves the database of a received snapshot. By default, snapshots are refused.
     ///
     /// After `Ok`, the transport passes `snapshot`, which is a `MsgSnap`, to [`message`](Self::message). So the

@@ -3,7 +3,8 @@
 //! The pipeline posts one message in each round trip. So the burst that wakes a resting peer, or the proposals of a short
 //! outage, would take seconds there. Later messages would have to wait as long, or overtake them.
 
-use super::{Peer, Way};
+use super::Peer;
+use super::ways::Way;
 use crate::raftpb::{Packed, RaftMessage};
 use crate::transport::send::batch::After;
 use crate::transport::send::{PipelineLane, SendQueue, Sending};
@@ -39,7 +40,7 @@ impl Peer {
                 let sending = Sending { ignores_limits: true, ..Sending::of(group) };
                 let after = if number == 0 { self.after(posts, class) } else { None };
                 // The stream may have ended again.
-                let sent = stream.send_after(&message, class, sending, after);
+                let sent = stream.lock().push(&message, class, sending, after);
                 sent.or_else(|_| posts.send(&message, class, sending)).is_ok()
             });
             if !is_moved {

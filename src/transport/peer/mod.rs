@@ -1,44 +1,44 @@
-//! Another member of the cluster, and the choice of a way for each message to it.
+//! Another member of the cluster, with its queues and counters.
 //!
 //! `contact` has all that this member believes about it, and `watch.rs` lets tasks wait for a change of that.
-//! `peers.rs` has the set of all peers. The queues and their writers are in `send`.
+//! `peers.rs` has the set of all peers, and `ways.rs` chooses the way of each message. The queues and their writers are in `send`.
 
 mod backlog;
 mod changes;
 pub(crate) mod contact;
 pub(crate) mod detection;
+pub(crate) mod outlet;
 pub(crate) mod peers;
-mod repeats;
 pub(crate) mod rest;
 pub(crate) mod snapshot_places;
 mod status;
 pub(crate) mod watch;
+mod ways;
 
-use crate::raftpb::{Dialect, RaftMessage};
+use crate::MemberId;
+use crate::raftpb::Dialect;
 use crate::transport::calls::PeerCalls;
 use crate::transport::net::receipts::Receipts;
 use crate::transport::peer::changes::Changes;
 use crate::transport::peer::contact::Contact;
 use crate::transport::peer::detection::Detection;
-use crate::transport::peer::repeats::Repeats;
 use crate::transport::peer::rest::Rest;
 use crate::transport::peer::snapshot_places::SnapshotPlaces;
+use crate::transport::peer::ways::Route;
 use crate::transport::protocol::signature::Signature;
 use crate::transport::report::drops::Drops;
 use crate::transport::report::measurements::Measurements;
-use crate::transport::report::message_class::{is_peer_message, payload_bytes};
 use crate::transport::report::snapshot_counters::SnapshotCounters;
 use crate::transport::report::stats::{PeerStats, StreamCounters};
 use crate::transport::send::deferral::PAUSE_AFTER_REQUEST;
-use crate::transport::send::{Close, PipelineLane, SendQueue, Sending};
+use crate::transport::send::{Close, PipelineLane, SendQueue};
 use crate::transport::settings::own_identity;
-use crate::transport::{MessageClass, PeerUrl, QueueLevel, SendError, StreamKind, TransportConfig};
-use crate::{GroupId, MemberId};
+use crate::transport::{PeerUrl, QueueLevel, StreamKind, TransportConfig};
 use std::ops::Add;
 #[cfg(feature = "etcd-2")]
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 #[cfg(feature = "etcd-2")]
 use tokio::sync::Notify;
 use tokio::sync::oneshot;
@@ -65,12 +65,10 @@ pub(crate) struct Peer {
     streams: [(SendQueue, StreamCounters); 2],
     /// The answers to appends, while the connection of the peer's appends is duplex.
     pub(crate) answers: SendQueue,
-    answers_route: Route,
-    /// In the order of [`PipelineLane::ALL`], as are the routes.
+    /// In the order of [`PipelineLane::ALL`].
     pipeline: [SendQueue; 3],
-    routes: [Route; 3],
+    routes: [Route; 4],
     pub(crate) pipeline_counters: StreamCounters,
-    pub(crate) repeats: Repeats,
     pub(crate) receipts: Arc<Receipts>,
     /// The highest term in which this member has answered the appends of the peer. 0 if there is none.
     #[cfg(feature = "etcd-2")]
@@ -103,37 +101,6 @@ pub(crate) enum Cut {
     Both,
 }
 
-/// A way to a peer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Way {
-    Stream(StreamKind),
-    Answers,
-    Pipeline,
-}
-
-/// The way that the messages of some classes take.
-#[derive(Debug)]
-struct Route {
-    /// The way of the last message.
-    last: Mutex<Way>,
-    /// Whether the last message took another way than usual.
-    is_changed: AtomicBool,
-}
-
-impl Route {
-    fn new(lane: PipelineLane) -> Self {
-        let kind = match lane {
-            PipelineLane::Append => StreamKind::MsgApp,
-            PipelineLane::Proposal | PipelineLane::Control => StreamKind::Message,
-        };
-        Self { last: Mutex::new(Way::Stream(kind)), is_changed: AtomicBool::new(false) }
-    }
-
-    fn last_way(&self) -> MutexGuard<'_, Way> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl Peer {
     pub(crate) fn new(
         id: MemberId,
@@ -162,14 +129,9 @@ impl Peer {
             snapshot_places: SnapshotPlaces::new(&config.snapshot_limits),
             streams: StreamKind::ALL.map(stream),
             answers: stream(StreamKind::Message).0.without_heartbeats(),
-            answers_route: Route {
-                last: Mutex::new(Way::Answers),
-                is_changed: AtomicBool::new(false),
-            },
             pipeline: PipelineLane::ALL.map(|_| SendQueue::new(false, config.queue)),
-            routes: PipelineLane::ALL.map(Route::new),
+            routes: Route::all(),
             pipeline_counters: StreamCounters::default(),
-            repeats: Repeats::default(),
             receipts: Arc::default(),
             #[cfg(feature = "etcd-2")]
             term: AtomicU64::new(0),
@@ -190,139 +152,7 @@ impl Peer {
         }
     }
 
-    /// Queues a message on its stream, or on the pipeline while the stream is closed.
-    ///
-    /// Source: etcd 3.7.4, `rafthttp/peer.go:337-349` (`pick`).
-    /// Three things differ. Appends do not take the `message` stream, where they would delay heartbeats.
-    /// Heartbeats leave that stream while it has a large proposal. And if messages change to another way, the first one
-    /// waits there until earlier ones have left.
     #[inline]
-    pub(crate) fn send<M: RaftMessage>(
-        &self,
-        message: &M,
-        class: MessageClass,
-        sending: Sending,
-    ) -> Result<(), SendError> {
-        if sending.group != GroupId(0) && !self.has_groups {
-            return Err(SendError::NoGroups);
-        }
-        #[cfg(feature = "etcd-2")]
-        if class == MessageClass::AppendResponse {
-            self.answered_in(message.head().term);
-        }
-        let has_own_way = match class {
-            MessageClass::Snapshot => true,
-            MessageClass::Proposal if payload_bytes(message) >= self.large_bytes => {
-                let sent = self.send_otherwise(message, class, sending);
-                // Make the next heartbeat check whether the proposal still fills the stream.
-                // Without the lock, a heartbeat that has not seen the proposal could clear the flag afterwards.
-                let route = self.route(MessageClass::Heartbeat);
-                let _last = route.last_way();
-                route.is_changed.store(true, Ordering::Relaxed);
-                return sent;
-            }
-            MessageClass::Other if !is_peer_message(message.head().message_type) => {
-                return Err(SendError::MessageType(message.head().message_type));
-            }
-            MessageClass::AppendResponse if self.is_duplex => {
-                return self.send_answer(message, sending);
-            }
-            _ => false,
-        };
-        if has_own_way || self.route(class).is_changed.load(Ordering::Relaxed) {
-            return self.send_otherwise(message, class, sending);
-        }
-        match self.queue(StreamKind::of(class)).send(message, class, sending) {
-            Err(SendError::NoStream) => self.send_otherwise(message, class, sending),
-            result => result,
-        }
-    }
-
-    /// Queues an answer, whose usual way is the connection of its append.
-    #[inline]
-    fn send_answer<M: RaftMessage>(&self, message: &M, sending: Sending) -> Result<(), SendError> {
-        let class = MessageClass::AppendResponse;
-        if !self.answers_route.is_changed.load(Ordering::Relaxed) {
-            match self.answers.send(message, class, sending) {
-                Err(SendError::NoStream) => {}
-                result => return result,
-            }
-        }
-        self.send_otherwise(message, class, sending)
-    }
-
-    #[inline(never)]
-    fn send_otherwise<M: RaftMessage>(
-        &self,
-        message: &M,
-        class: MessageClass,
-        sending: Sending,
-    ) -> Result<(), SendError> {
-        let is_answer = self.is_duplex && class == MessageClass::AppendResponse;
-        let route = if is_answer { &self.answers_route } else { self.route(class) };
-        let mut last = route.last_way();
-        if self.is_cut() {
-            return Ok(());
-        }
-        if class == MessageClass::Snapshot {
-            return Err(SendError::WrongMethod);
-        }
-        if !self.mark_used() && !self.is_closed() {
-            return Err(SendError::NoStream);
-        }
-        let (msgapp, stream) = (Way::Stream(StreamKind::MsgApp), Way::Stream(StreamKind::Message));
-        let [_, bulk] = self.queue(StreamKind::Message).lane_levels();
-        let overtakes = !class.is_bulk() && !is_answer && bulk.bytes >= self.large_bytes;
-        // The last way is used only if the peer has no address, so that nothing can be posted to it.
-        let ways: &[Way] = match class {
-            MessageClass::Append => &[msgapp, Way::Pipeline, stream],
-            _ if is_answer => &[Way::Answers, stream, Way::Pipeline],
-            _ if overtakes => &[Way::Pipeline, stream],
-            _ => &[stream, Way::Pipeline],
-        };
-        let queue = |way| match way {
-            Way::Stream(kind) => self.queue(kind),
-            Way::Answers => &self.answers,
-            Way::Pipeline => self.pipeline(PipelineLane::of(class)),
-        };
-        for &way in ways {
-            if !queue(way).is_open() {
-                continue;
-            }
-            if way == stream && *last == Way::Pipeline && !is_answer {
-                self.move_lane::<M>(PipelineLane::of(class), &last);
-            }
-            let earlier =
-                if way == *last || overtakes { None } else { self.after(queue(*last), class) };
-            // The end of a burst does not wake the pipeline.
-            let sending = Sending {
-                wakes: sending.wakes || way == Way::Pipeline,
-                is_deferred: false,
-                ..sending
-            };
-            match queue(way).send_after(message, class, sending, earlier) {
-                Err(SendError::NoStream) => {}
-                Err(error) => return Err(error),
-                Ok(()) => {
-                    *last = way;
-                    let usual =
-                        if is_answer { Way::Answers } else { Way::Stream(StreamKind::of(class)) };
-                    route.is_changed.store(way != usual, Ordering::Relaxed);
-                    return Ok(());
-                }
-            }
-        }
-        match self.is_closed() {
-            true => Err(SendError::Stopped),
-            false => Err(SendError::NoStream),
-        }
-    }
-
-    #[inline]
-    fn route(&self, class: MessageClass) -> &Route {
-        &self.routes[PipelineLane::of(class) as usize]
-    }
-
     pub(crate) fn pipeline(&self, lane: PipelineLane) -> &SendQueue {
         &self.pipeline[lane as usize]
     }
@@ -341,6 +171,7 @@ impl Peer {
         self.is_cut.load(Ordering::Relaxed)
     }
 
+    #[inline]
     pub(crate) fn is_ignored(&self) -> bool {
         self.is_ignored.load(Ordering::Relaxed)
     }
@@ -355,14 +186,11 @@ impl Peer {
         self.detection.changed.notify_waiters();
     }
 
-    /// Makes the next messages take `send_otherwise`, which checks whether the peer is cut or rests.
     fn reroute(&self) {
-        for route in self.routes.iter().chain([&self.answers_route]) {
-            let _last = route.last_way();
-            route.is_changed.store(true, Ordering::Relaxed);
-        }
+        self.routes.iter().for_each(Route::reconsider);
     }
 
+    #[inline]
     pub(crate) fn queue(&self, kind: StreamKind) -> &SendQueue {
         &self.streams[kind as usize].0
     }

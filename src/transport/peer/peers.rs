@@ -73,26 +73,29 @@ impl Peers {
         let members = self.read();
         let peer = &members.find(to).ok_or(SendError::UnknownPeer)?.peer;
         let class = MessageClass::of(message.head().message_type);
-        let Err(error) = peer.send(message, class, sending) else { return Ok(()) };
+        let Err(error) = peer.send(&mut None, message, class, sending) else { return Ok(()) };
         let peer = peer.clone();
         drop(members);
-        self.send_after_waking(&peer, error, || peer.send(message, class, sending))
+        self.send_again(&peer, error, message, sending)
             .inspect_err(|error| peer.drops.refused(to, class, *error))
     }
 
     /// Repeats a `send` that has found no way, because the peer may have been resting. Another thread may have woken it since.
+    ///
+    /// The caller holds no lock of the transport.
     #[cold]
-    fn send_after_waking(
+    pub(super) fn send_again<M: RaftMessage>(
         &self,
         peer: &Arc<Peer>,
         error: SendError,
-        send: impl FnOnce() -> Result<(), SendError>,
+        message: &M,
+        sending: Sending,
     ) -> Result<(), SendError> {
         if error != SendError::NoStream {
             return Err(error);
         }
         self.wake(peer);
-        send()
+        peer.send(&mut None, message, MessageClass::of(message.head().message_type), sending)
     }
 
     /// Starts the tasks of the peer, if it rests.

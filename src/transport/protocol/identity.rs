@@ -30,6 +30,10 @@ pub(crate) const DIALECT: &str = "X-Raftwire-Dialect";
 /// Names the group of a posted message or snapshot, in hex. Without it, the group is 0.
 pub(crate) const GROUP: &str = "X-Raftwire-Group";
 
+/// Says that a member with groups reads short frames, in requests and responses. Its value is [`SHORT_FRAMES`].
+pub(crate) const FRAMES: &str = "X-Raftwire-Frames";
+pub(crate) const SHORT_FRAMES: &str = "short";
+
 /// The path at which a member says that it is up, and learns whether its peer wants streams.
 pub(crate) const ARRIVAL_PATH: &str = "/raftwire/arrival";
 
@@ -98,6 +102,12 @@ impl Identity {
         if self.has_groups { StreamCodec::Groups(kind) } else { kind.into() }
     }
 
+    /// Returns the headers that describe this process to another one of raftwire.
+    pub(crate) fn process_headers(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        let process = self.process_text.as_deref().map(|text| (PROCESS, text));
+        process.into_iter().chain(self.has_groups.then_some((FRAMES, SHORT_FRAMES)))
+    }
+
     /// Returns the receiver for the header of a `POST`. Only groups need it, because their messages do not name the host.
     pub(crate) fn posted_to(&self, to: MemberId) -> Option<MemberId> {
         self.has_groups.then_some(to)
@@ -127,6 +137,10 @@ impl Identity {
 /// Whether a request comes from raftwire. Other clients get exactly the responses of etcd.
 pub(crate) fn is_raftwire(headers: &Headers) -> bool {
     headers.get("User-Agent").is_some_and(|agent| agent.starts_with(b"raftwire/"))
+}
+
+pub(crate) fn reads_short_frames(headers: &Headers) -> bool {
+    headers.get(FRAMES) == Some(SHORT_FRAMES.as_bytes())
 }
 
 /// Whether a request asks for [`DUPLEX_PROTOCOL`], or a response grants it.

@@ -12,9 +12,8 @@
 use super::identity::RAFT_TERM;
 use super::identity::{
     ARRIVAL_PATH, CALL_BYTES_MAX, CALLS_PATH, CALLS_PROTOCOL, CLUSTER_ID, COMPRESSION, DIALECT,
-    DUPLEX_PROTOCOL, GREETING, GROUP, Identity, MIN_CLUSTER_VERSION, PEER_URLS, PROCESS,
-    PUSH_PREFIX, PUSH_PROTOCOL, RAFT_TO, SERVER_FROM, SERVER_VERSION, ZSTD, read_call_bytes_max,
-    read_version,
+    DUPLEX_PROTOCOL, GREETING, GROUP, Identity, MIN_CLUSTER_VERSION, PEER_URLS, PUSH_PREFIX,
+    PUSH_PROTOCOL, RAFT_TO, SERVER_FROM, SERVER_VERSION, ZSTD, read_call_bytes_max, read_version,
 };
 use super::snapshot_part::{PartHead, PartKind, SNAPSHOT};
 use super::stream_codec::StreamCodec;
@@ -185,9 +184,7 @@ fn request_head(
     if let Some(dialect) = identity.dialect {
         header(DIALECT, dialect);
     }
-    if let Some(process) = &identity.process_text {
-        header(PROCESS, process);
-    }
+    identity.process_headers().for_each(|(name, value)| header(name, value));
     if let Some(to) = to {
         header(RAFT_TO, &to.to_string());
     }

@@ -4,7 +4,7 @@
 
 use super::identity::{
     CALL_BYTES_MAX, CALLS_PROTOCOL, CLUSTER_ID, COMPRESSION, DIALECT, DUPLEX_PROTOCOL, Identity,
-    PEER_URLS, PROCESS, PUSH_PROTOCOL, SERVER_VERSION, ZSTD,
+    PEER_URLS, PUSH_PROTOCOL, SERVER_VERSION, ZSTD,
 };
 use crate::http::Headers;
 use bytes::Bytes;
@@ -57,7 +57,7 @@ impl HttpResponse {
     }
 
     pub(crate) fn with_process(self, identity: &Identity) -> Self {
-        identity.process_text.iter().fold(self, |response, it| response.with(PROCESS, it))
+        identity.process_headers().fold(self, |response, (name, value)| response.with(name, value))
     }
 
     pub(crate) fn with_version(self, identity: &Identity) -> Self {
@@ -148,8 +148,8 @@ fn write_upgrade(identity: &Identity, protocol: &str, lines: &str, out: &mut Vec
 }
 
 fn write_process(identity: &Identity, head: &mut String) {
-    if let Some(process) = &identity.process_text {
-        let _ = write!(head, "{PROCESS}: {process}\r\n");
+    for (name, value) in identity.process_headers() {
+        let _ = write!(head, "{name}: {value}\r\n");
     }
 }
 

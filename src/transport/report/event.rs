@@ -21,15 +21,6 @@ pub enum StreamKind {
 impl StreamKind {
     pub(crate) const ALL: [Self; 2] = [Self::MsgApp, Self::Message];
 
-    /// Returns the usual stream of a class.
-    #[inline]
-    pub(crate) const fn of(class: MessageClass) -> Self {
-        match class {
-            MessageClass::Append => Self::MsgApp,
-            _ => Self::Message,
-        }
-    }
-
     /// Returns the name in the path of the request: `msgapp` or `message`.
     #[must_use]
     pub const fn name(self) -> &'static str {

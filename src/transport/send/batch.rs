@@ -17,7 +17,6 @@ use crate::transport::MessageClass;
 use crate::transport::protocol::compression::{PREFIX_BYTES, stored_prefix};
 use crate::transport::report::message_class::ClassCounts;
 use bytes::{Buf, Bytes};
-use std::io;
 use std::pin::Pin;
 use tokio::sync::oneshot;
 use tokio::time::Sleep;
@@ -88,12 +87,12 @@ pub(crate) struct Batch {
     refer_bytes_min: [usize; 2],
     /// Earlier messages that must leave on another way first.
     pub(super) after: Option<After>,
-    /// With groups, and in a request: the group, the class and the bytes of each message.
-    pub(super) groups: Vec<(GroupId, MessageClass, usize)>,
+    /// With groups, and in a request: the group and the class of each message.
+    pub(super) groups: Vec<(GroupId, MessageClass)>,
+    /// The group and the bytes of each message that counts for a [share](super::shares).
+    pub(super) shares: Vec<(GroupId, usize)>,
     /// How many batches of the urgent lane must be written first. They may have earlier messages of the same groups.
     pub(super) urgent_before: u64,
-    /// The result of a [direct](super::direct) write, until the writer has taken it.
-    pub(super) written: Option<io::Result<usize>>,
 }
 
 /// A batch that waits for earlier messages.
@@ -122,6 +121,7 @@ impl Batch {
         self.bytes_max = bytes_max;
         self.after = None;
         self.groups.clear();
+        self.shares.clear();
         self.urgent_before = 0;
         // Reserve the usual size at once. Otherwise each of the reused batches would grow step by step.
         self.buffer.reserve(BEHIND_BYTES.min(bytes_max), 0);
@@ -186,7 +186,9 @@ impl Batch {
 
     /// Whether the buffer has a usual size and is worth keeping.
     pub(crate) fn is_small(&self) -> bool {
-        self.buffer.memory() <= BUFFER_BYTES_KEPT
+        let list_bytes =
+            (self.groups.capacity() + self.shares.capacity()) * size_of::<(GroupId, usize)>();
+        self.buffer.memory() + list_bytes <= BUFFER_BYTES_KEPT
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -215,7 +217,7 @@ impl Batch {
     /// Takes the only message out of a batch of the pipeline: its group, its class, and the body of its request.
     pub(crate) fn take_request(&mut self) -> Option<(GroupId, MessageClass, Bytes)> {
         const HEAD_END: &[u8] = b"\r\n\r\n";
-        let &(group, class, _) = self.groups.first()?;
+        let &(group, class) = self.groups.first()?;
         let request = self.buffer.copy_to_bytes(self.buffer.len());
         let head_bytes = request.windows(HEAD_END.len()).position(|it| it == HEAD_END)?;
         Some((group, class, request.slice(head_bytes + HEAD_END.len()..)))

@@ -37,6 +37,14 @@ impl Encoder {
         }
     }
 
+    /// Lets a stream with groups use short frames, if its reader knows them.
+    pub(crate) fn with_short_frames(self, reads_short_frames: bool) -> Self {
+        match self {
+            Self::Groups(encoder) => Self::Groups(encoder.with_short_frames(reads_short_frames)),
+            other => other,
+        }
+    }
+
     /// Returns the state that [`restore`](Self::restore) goes back to.
     #[inline]
     pub(super) fn state(&self) -> Option<msgappv2::Checkpoint> {

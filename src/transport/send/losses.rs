@@ -16,7 +16,7 @@ pub(crate) struct Losses {
 impl Losses {
     pub(super) fn add(&mut self, batch: &Batch) {
         self.counts.add_all(batch.counts());
-        self.groups.extend(batch.groups.iter().map(|&(group, class, _)| (class, group)));
+        self.groups.extend(batch.groups.iter().map(|&(group, class)| (class, group)));
     }
 
     /// Returns each group that has lost a message of `class`.

@@ -8,11 +8,10 @@
 //! Transport::send_snapshot ──▶ SnapshotRequest ──▶ a connection for this snapshot only
 //! ```
 //!
-//! `peer/mod.rs` chooses the way of a message, and `connections` has the tasks that post messages and snapshots.
+//! `peer/ways.rs` chooses the way of a message, and `connections` has the tasks that post messages and snapshots.
 
 pub(crate) mod batch;
 pub(crate) mod deferral;
-mod direct;
 pub(crate) mod encoder;
 mod joined;
 pub(crate) mod lane;
@@ -26,5 +25,5 @@ pub(crate) mod writer;
 
 pub(crate) use encoder::Encoder;
 pub(crate) use lane::PipelineLane;
-pub(crate) use queue::{Close, SendQueue, Sending};
+pub(crate) use queue::{Close, Locked, SendQueue, Sending};
 pub(crate) use writer::{Carriage, StreamWriter};

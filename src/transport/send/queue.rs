@@ -12,19 +12,18 @@
 //! their messages are counted as lost.
 //!
 //! `writer.rs` writes the batches to the socket. `connection.rs` attaches and detaches connections.
-//! `timing.rs` adds direct writes by the sender, and deferred appends.
+//! `locked.rs` puts the messages in.
 
 mod connection;
-mod timing;
+mod locked;
 
-use super::batch::{After, BATCH_BYTES_MAX, BULK_BYTES_MAX, Batch, BatchFormat};
-use super::direct::Direct;
+pub(crate) use locked::Locked;
+
+use super::batch::{After, BATCH_BYTES_MAX, Batch, BatchFormat};
 use super::encoder::Encoder;
 use super::losses::Losses;
-use super::shares::Shares;
+use super::shares::{Shares, unshared_bytes};
 use crate::GroupId;
-#[cfg(feature = "etcd-2")]
-use crate::error::EncodeErrorKind;
 use crate::raftpb::{Head, RaftMessage};
 use crate::transport::{Commits, Deferral, MessageClass, QueueLevel, QueueLimits, SendError};
 use std::collections::VecDeque;
@@ -53,9 +52,6 @@ const URGENT_IN_A_ROW_MAX: u32 = 8;
 /// This keeps the order if both ways work. If the other way hangs, heartbeats must not hang too.
 const AFTER_MAX: Duration = Duration::from_secs(1);
 
-/// If a group has queued this many bytes of appends, its next appends wait behind the messages of other groups.
-const BUSY_BYTES: usize = BULK_BYTES_MAX;
-
 /// The lane of small messages, and of the messages on `msgapp`.
 const URGENT: usize = 0;
 /// The lane of messages that may be large, and of the appends of busy groups.
@@ -72,6 +68,8 @@ pub(crate) struct SendQueue {
     /// How many unused batches the queue keeps at most. Usually the heartbeat ticks free them.
     spare_max: usize,
     limits: QueueLimits,
+    /// With groups: this many bytes at the start of the urgent lane count for no group's share.
+    unshared_bytes: usize,
     /// The number of the attached connection, or 0. Readers do not need the lock.
     attached: AtomicU64,
     /// Whether a burst has queued a message. The flag changes only under the lock, but the end of a burst reads it without
@@ -116,9 +114,14 @@ struct Connection {
     is_idle: bool,
     commits: Commits,
     deferral: Deferral,
-    direct: Option<Direct>,
-    /// A batch that was written directly, in whole or in part. The writer takes it before any other.
-    begun: Option<BoxBatch>,
+}
+
+impl Connection {
+    /// If the writer is idle, marks it busy and returns its waker.
+    #[inline]
+    fn idle_writer(&mut self) -> Option<Waker> {
+        if std::mem::take(&mut self.is_idle) { self.waker.clone() } else { None }
+    }
 }
 
 /// Batches that wait to be written. All but the last are full.
@@ -144,18 +147,22 @@ struct Flush {
 
 /// How a message is queued.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Sending {
-    pub(crate) group: GroupId,
+#[allow(clippy::exhaustive_structs, reason = "only the adapters see it")]
+pub struct Sending {
+    /// The group of the message.
+    pub group: GroupId,
     /// If this is false, the caller wakes the writer later.
-    pub(crate) wakes: bool,
-    /// Whether the message may be [delayed](SendQueue::defer). If false, earlier delayed messages are also sent now.
-    pub(crate) is_deferred: bool,
+    pub wakes: bool,
+    /// Whether the message may be delayed. If false, earlier delayed messages are also sent now.
+    pub is_deferred: bool,
     /// Whether a full queue accepts the message too. The caller limits the number and size of such messages.
-    pub(crate) ignores_limits: bool,
+    pub ignores_limits: bool,
 }
 
 impl Sending {
-    pub(crate) const fn of(group: GroupId) -> Self {
+    /// Returns the usual way to queue a message of `group`.
+    #[must_use]
+    pub const fn of(group: GroupId) -> Self {
         Self { group, wakes: true, is_deferred: false, ignores_limits: false }
     }
 }
@@ -194,6 +201,7 @@ impl SendQueue {
             has_groups: false,
             spare_max: usize::MAX,
             limits,
+            unshared_bytes: unshared_bytes(&limits),
             attached,
             owes_wake,
             state,
@@ -222,144 +230,14 @@ impl SendQueue {
         })
     }
 
-    /// Encodes `message` into the last batch of its lane, and wakes the writer if it is idle.
-    #[inline]
+    /// Queues one message.
     pub(crate) fn send<M: RaftMessage>(
         &self,
         message: &M,
         class: MessageClass,
         sending: Sending,
     ) -> Result<(), SendError> {
-        self.send_after(message, class, sending, None)
-    }
-
-    /// Queues a message that is not written before the wait `after` is over.
-    #[inline]
-    pub(crate) fn send_after<M: RaftMessage>(
-        &self,
-        message: &M,
-        class: MessageClass,
-        Sending { group, wakes, is_deferred, ignores_limits }: Sending,
-        after: Option<After>,
-    ) -> Result<(), SendError> {
-        let mut guard = self.state();
-        let state = &mut *guard;
-        if state.closed.is_some() {
-            return Err(SendError::Stopped);
-        }
-        let Some(connection) = &mut state.connection else {
-            return Err(SendError::NoStream);
-        };
-        let (lane_index, has_room) = self.lane_for(&state.lanes, class, group);
-        if !has_room && !ignores_limits {
-            return Err(SendError::QueueFull);
-        }
-        let urgent_started = state.lanes[URGENT].started;
-        let lane = &mut state.lanes[lane_index];
-        let level = lane.level;
-        let is_behind = lane.batches.len() > 1;
-        if after.is_some() || lane.batches.back().is_none_or(|batch| batch.is_full()) {
-            let mut batch = state.spare.pop().unwrap_or_default();
-            state.spare_min = state.spare_min.min(state.spare.len());
-            let bytes_max = match connection.encoder {
-                // A batch has one request, because etcd must receive one at a time. If it has already read the
-                // next request, it still waits for new bytes, for up to 5 s.
-                Encoder::Request(_) => 1,
-                _ if lane_index == BULK => BULK_BYTES_MAX,
-                _ => BATCH_BYTES_MAX,
-            };
-            batch.start(connection.format, bytes_max);
-            batch.after = after;
-            lane.batches.push_back(batch);
-            lane.started += 1;
-        }
-        let Some(batch) = lane.batches.back_mut() else {
-            return Err(SendError::QueueFull);
-        };
-        let encoder = &mut connection.encoder;
-        let (mark, encoder_state) = (batch.mark(), encoder.state());
-        let result = match batch.put(is_behind, |queue| encoder.encode(group, message, queue)) {
-            // A message that exceeds the limit by itself is accepted if the lane is empty.
-            Ok(bytes)
-                if level.messages > 0
-                    && level.bytes + bytes > self.limits.bytes_max
-                    && !ignores_limits =>
-            {
-                batch.rollback(mark);
-                encoder.restore(encoder_state);
-                Err(SendError::QueueFull)
-            }
-            Ok(bytes) => {
-                batch.commit(class, bytes);
-                lane.level.messages += 1;
-                lane.level.bytes += bytes;
-                if self.has_groups || matches!(encoder, Encoder::Request(_)) {
-                    batch.groups.push((group, class, bytes));
-                }
-                if self.has_groups {
-                    lane.shares.add(group, bytes);
-                    if lane_index == BULK && !self.has_bulk_lane {
-                        batch.urgent_before = urgent_started;
-                    }
-                }
-                Ok(())
-            }
-            Err(error) => Err(SendError::Encode(error)),
-        };
-        if result.is_err() {
-            // An empty chunk would end the HTTP body.
-            if batch.bytes() == 0
-                && let Some(batch) = lane.batches.pop_back()
-            {
-                lane.started -= 1;
-                recycle(&mut state.spare, batch);
-            }
-            #[cfg(feature = "etcd-2")]
-            if let Err(SendError::Encode(error)) = &result
-                && let EncodeErrorKind::NotCarried { stream_term } = error.kind
-            {
-                // A stream of etcd 2 ends with its term. The message takes another way.
-                let writer =
-                    if message.head().term > stream_term { self.detach(state) } else { None };
-                drop(guard);
-                wake(writer);
-                return Err(SendError::NoStream);
-            }
-            return result;
-        }
-        if !is_deferred {
-            connection.deferral.cancel();
-        } else if level.messages > 0 {
-            // The earlier messages already wake the writer, which sets the deferral timer.
-            return Ok(());
-        }
-        if !wakes {
-            self.owes_wake.store(true, Ordering::Relaxed);
-        }
-        let waker = if wakes { connection.hand_over(&mut state.lanes) } else { None };
-        drop(guard);
-        wake(waker);
-        Ok(())
-    }
-
-    /// Returns the lane of a message, and whether that lane has room.
-    #[inline]
-    fn lane_for(&self, lanes: &[Lane; 2], class: MessageClass, group: GroupId) -> (usize, bool) {
-        let limits = &self.limits;
-        let mut lane = if self.has_bulk_lane && class.is_bulk() { BULK } else { URGENT };
-        if !self.has_groups {
-            let QueueLevel { messages, bytes } = lanes[lane].level;
-            return (lane, messages < limits.messages_max && bytes < limits.bytes_max);
-        }
-        let mut share = lanes[lane].shares.of(group);
-        if !self.has_bulk_lane {
-            // To keep its order, a group returns to the urgent lane only when none of its messages wait in the other lane.
-            let bulk_share = lanes[BULK].shares.of(group);
-            if share.bytes >= BUSY_BYTES || bulk_share.messages > 0 {
-                (lane, share) = (BULK, bulk_share);
-            }
-        }
-        (lane, share.has_room(lanes[lane].level, limits))
+        self.lock().push(message, class, sending, None)
     }
 
     /// Wakes the writer if it is idle and the messages of a burst wait.
@@ -373,7 +251,7 @@ impl SendQueue {
         self.owes_wake.store(false, Ordering::Relaxed);
         let has_batches = state.lanes.iter().any(|lane| !lane.batches.is_empty());
         let connection = state.connection.as_mut().filter(|_| has_batches);
-        let waker = connection.and_then(|it| it.hand_over(&mut state.lanes));
+        let waker = connection.and_then(Connection::idle_writer);
         drop(guard);
         wake(waker);
     }
@@ -392,7 +270,7 @@ impl SendQueue {
                 let level = &mut state.lanes[lane].level;
                 level.messages -= batch.counts().total();
                 level.bytes -= batch.bytes();
-                state.lanes[lane].shares.subtract(&batch.groups);
+                state.lanes[lane].shares.subtract(&batch.shares);
                 if state.spare.len() < self.spare_max {
                     recycle(&mut state.spare, batch);
                 }
@@ -403,9 +281,6 @@ impl SendQueue {
         };
         if !connection.waker.as_ref().is_some_and(|known| known.will_wake(waker)) {
             connection.waker = Some(waker.clone());
-        }
-        if let Some(batch) = connection.begun.take() {
-            return Next::Write(TakenBatch { batch, lane: URGENT });
         }
         if connection
             .deferral
@@ -463,7 +338,7 @@ impl SendQueue {
             state.connection.as_mut().filter(|connection| connection.number == number)?;
         // The writer is idle although messages wait if they wait for others.
         let is_busy = !connection.is_idle && state.lanes.iter().any(|it| !it.batches.is_empty());
-        if connection.begun.is_some() || (is_busy && receipt.is_none()) {
+        if is_busy && receipt.is_none() {
             return None;
         }
         let mut batch = state.spare.pop().unwrap_or_default();

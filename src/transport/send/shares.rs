@@ -1,14 +1,19 @@
 //! Counts what each group has in a send queue, so that no group takes it all.
 //!
-//! A group is known here only while it has queued messages.
+//! A short queue starves nobody, so its first bytes count for no group. The usual message then needs no look-up.
+//! A group is known here only while it has messages that count.
 //!
-//! `queue.rs` holds the messages, and chooses their lanes.
+//! `queue/locked.rs` asks for the shares, and chooses the lanes.
 
 use crate::GroupId;
-use crate::transport::MessageClass;
 use crate::transport::{QueueLevel, QueueLimits};
 use rustc_hash::FxHashMap;
 use std::collections::hash_map::Entry;
+
+/// Returns how many bytes at the start of a lane count for no group. By default that is 128 KiB, or about 14,000 heartbeats.
+pub(super) fn unshared_bytes(limits: &QueueLimits) -> usize {
+    (limits.bytes_max / 512).min(limits.messages_max.saturating_mul(32)).min(128 << 10)
+}
 
 /// The queued messages of one group.
 #[derive(Clone, Copy, Debug, Default)]
@@ -21,59 +26,42 @@ impl Share {
     /// Whether the group may queue another message in a lane with this `level`.
     ///
     /// One busy group gets half of the lane, two get a third each, and so on. As much stays free for the others.
+    #[inline]
     pub(super) fn has_room(self, level: QueueLevel, limits: &QueueLimits) -> bool {
         self.messages < limits.messages_max
             && self.bytes < limits.bytes_max.saturating_sub(level.bytes)
-    }
-
-    /// Subtracts a message. Returns whether it was the last one.
-    fn subtract(&mut self, bytes: usize) -> bool {
-        self.messages -= 1;
-        self.bytes -= bytes;
-        self.messages == 0
     }
 }
 
 /// The shares of all groups in one lane.
 #[derive(Debug, Default)]
-pub(super) struct Shares {
-    /// The share of one group, which is kept outside of `others`. So a lane with one message at a time never uses that map.
-    first: Option<(GroupId, Share)>,
-    others: FxHashMap<GroupId, Share>,
-}
+pub(super) struct Shares(FxHashMap<GroupId, Share>);
 
 impl Shares {
     #[inline]
     pub(super) fn of(&self, group: GroupId) -> Share {
-        match self.first {
-            Some((first, share)) if first == group => share,
-            _ => self.others.get(&group).copied().unwrap_or_default(),
-        }
+        if self.0.is_empty() { Share::default() } else { self.find(group) }
     }
 
-    #[inline]
+    #[inline(never)]
+    fn find(&self, group: GroupId) -> Share {
+        self.0.get(&group).copied().unwrap_or_default()
+    }
+
     pub(super) fn add(&mut self, group: GroupId, bytes: usize) {
-        if self.first.is_none() && self.others.is_empty() {
-            self.first = Some((group, Share::default()));
-        }
-        let share = match &mut self.first {
-            Some((first, share)) if *first == group => share,
-            _ => self.others.entry(group).or_default(),
-        };
+        let share = self.0.entry(group).or_default();
         share.messages += 1;
         share.bytes += bytes;
     }
 
-    /// Subtracts the messages of a written batch, each with its group, its class and its bytes.
-    pub(super) fn subtract(&mut self, messages: &[(GroupId, MessageClass, usize)]) {
-        for &(group, _, bytes) in messages {
-            if let Some((_, share)) = self.first.as_mut().filter(|first| first.0 == group) {
-                if share.subtract(bytes) {
-                    self.first = None;
-                }
-            } else if let Entry::Occupied(mut entry) = self.others.entry(group)
-                && entry.get_mut().subtract(bytes)
-            {
+    /// Subtracts the messages of a written batch, each with its group and its bytes.
+    pub(super) fn subtract(&mut self, messages: &[(GroupId, usize)]) {
+        for &(group, bytes) in messages {
+            let Entry::Occupied(mut entry) = self.0.entry(group) else { continue };
+            let share = entry.get_mut();
+            share.messages -= 1;
+            share.bytes -= bytes;
+            if share.messages == 0 {
                 entry.remove();
             }
         }
@@ -81,6 +69,6 @@ impl Shares {
 
     /// Frees the memory that an earlier burst has needed.
     pub(super) fn shrink(&mut self) {
-        self.others.shrink_to_fit();
+        self.0.shrink_to_fit();
     }
 }

@@ -1,6 +1,6 @@
 //! Lists the slices of a batch for one vectored write.
 //!
-//! `writer.rs` and `direct.rs` make the write.
+//! `writer.rs` makes the write.
 
 use super::batch::BATCH_SLICES_MAX;
 use crate::buf::WriteQueue;

@@ -8,7 +8,6 @@
 //! Source: etcd 3.7.4, `rafthttp/stream.go:159-308` (`streamWriter.run`). Line 168 has the period of link heartbeats.
 
 use super::batch::{Batch, BatchFormat};
-use super::direct::Direct;
 use super::encoder::Encoder;
 use super::joined::Joined;
 #[cfg(feature = "compression")]
@@ -57,6 +56,8 @@ pub(crate) struct StreamWriter<'a> {
     carriage: Carriage,
     /// The batch that is being written.
     current: Option<TakenBatch>,
+    /// The result of a write that [`tick`](Self::tick) has tried, until the writer has counted it.
+    tried: Option<io::Result<usize>>,
     /// `None` if the socket is not TCP. TLS copies the slices anyway.
     joined: Option<Joined>,
     #[cfg(feature = "compression")]
@@ -97,10 +98,6 @@ impl<'a> StreamWriter<'a> {
         let is_chunked = carriage != Carriage::UntilClose;
         let format = BatchFormat { is_chunked, is_vectored: socket.is_write_vectored(), is_packed };
         let number = queue.attach(format, encoder)?;
-        // A direct write would not be compressed.
-        if matches!(carriage, Carriage::Appends | Carriage::Answers) && !is_packed {
-            queue.set_direct(number, (**socket).as_tcp().and_then(Direct::new));
-        }
         Some(Self {
             number,
             joined: (**socket).as_tcp().map(|_| Joined::default()),
@@ -111,6 +108,7 @@ impl<'a> StreamWriter<'a> {
             on_written,
             carriage,
             current: None,
+            tried: None,
             is_within_batch: false,
             is_blocked: false,
             needs_flush: false,
@@ -167,7 +165,6 @@ impl<'a> StreamWriter<'a> {
                 | ConnectionError::ReadTimeout(_)
         );
         if is_detached && !self.is_within_batch {
-            // Detach the queue first. If a direct write is incomplete, that shuts the socket down, so no byte can corrupt the batch.
             self.queue.end(self.number, None);
             let may_wait = self.queue.may_wait_for_end();
             let mut ending = pin!(self.end_body(socket));
@@ -228,11 +225,11 @@ impl<'a> StreamWriter<'a> {
             // Linux wakes the writer only when a third of the buffer is free, but accepts bytes much earlier.
             // etcd sends no receipts, so an accepted write is the only sign of progress.
             (Some(TakenBatch { batch, .. }), Some(socket))
-                if self.is_blocked && batch.written.is_none() =>
+                if self.is_blocked && self.tried.is_none() =>
             {
                 let sent =
                     with_slices(batch.buffer(), |it| SockRef::from(socket).send_vectored(it));
-                batch.written = match sent {
+                self.tried = match sent {
                     Err(error) if matches!(error.kind(), WouldBlock | Interrupted) => None,
                     sent => Some(sent),
                 };
@@ -251,13 +248,13 @@ impl<'a> StreamWriter<'a> {
         let mut calls = 0;
         loop {
             if let Some(TakenBatch { batch, .. }) = &mut self.current {
-                let direct = batch.written.take();
-                if calls >= CALLS_PER_POLL && direct.is_none() {
+                let tried = self.tried.take();
+                if calls >= CALLS_PER_POLL && tried.is_none() {
                     cx.waker().wake_by_ref();
                     return Poll::Pending;
                 }
                 calls += 1;
-                let accepted = if let Some(accepted) = direct {
+                let accepted = if let Some(accepted) = tried {
                     Poll::Ready(accepted)
                 } else if let Some(bytes) =
                     self.joined.as_mut().and_then(|it| it.front(batch.buffer()))

@@ -131,8 +131,6 @@ pub struct TransportConfig {
     pub connections_max: usize,
     /// Answers requests that are not for raft, such as `/version`. By default they get 404.
     pub http_handler: Option<Arc<dyn HttpHandler>>,
-    /// How a reader waits for data. [`Polling::Never`] by default.
-    pub polling: Polling,
     /// The application's ids of the members. The adapters set it.
     #[doc(hidden)]
     pub names: crate::transport::MemberNames,
@@ -178,7 +176,6 @@ impl TransportConfig {
             http_handler: None,
             names: crate::transport::MemberNames::default(),
             is_for_one_call: false,
-            polling: Polling::Never,
         }
     }
 
@@ -299,26 +296,6 @@ const HEADERS_MIN: usize = 8;
 /// time.
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// How a reader waits for data.
-///
-/// Polling saves the time to wake a thread, but keeps a core busy while the peer works. It shortens a round trip by
-/// up to a quarter, and takes about half as much CPU time again (`raftwire bench stream`).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Polling {
-    /// Sleeps until the socket has data.
-    #[default]
-    Never,
-    /// Busy-polls for up to 100 µs, as long as data arrives within 30 µs on average. This is the case on a
-    /// busy link. Otherwise it sleeps.
-    Adaptive,
-    /// Always busy-polls for this long before it sleeps.
-    ///
-    /// While messages keep arriving, this occupies a whole core. On a runtime with several threads it occupies
-    /// one core per reader. With a paused clock, as in tests, it never sleeps.
-    For(Duration),
-}
-
 /// The limits for snapshot requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -396,6 +373,7 @@ impl Default for SnapshotLimits {
 ///
 /// With [groups](TransportConfig::has_groups), `messages_max` of a stream holds for each group. A group also gets no
 /// further message queued once it has as many bytes as are still free. So the others always find room.
+/// The first 128 KiB of a queue count for no group. That amount shrinks with lower limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QueueLimits {

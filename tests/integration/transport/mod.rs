@@ -6,6 +6,7 @@
 
 mod accepting;
 mod access;
+mod batches;
 mod calls;
 mod calls_wire;
 mod cleartext;

@@ -5,6 +5,7 @@
 mod appends;
 mod cluster;
 mod codecs;
+mod host;
 mod network;
 mod old_network;
 mod outages;

@@ -439,7 +439,6 @@ fn start_transport<S: StateMachine>(
     let mut settings = TransportConfig::new(config.id, config.cluster);
     settings.codec.dialect = config.dialect;
     settings.pool = config.pool.clone();
-    settings.polling = config.polling;
     settings.http_handler.clone_from(&config.http_handler);
     settings.tls.clone_from(&config.tls);
     settings.trusts_network = config.trusts_network;

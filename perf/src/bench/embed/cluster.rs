@@ -2,7 +2,7 @@
 
 use raftwire_embedded::{
     ANSWER_TIME_MAX, Applied, Await, COMPACT_ENTRIES, Connect, Done, Kind, LEADER, Load, Network,
-    Setup, Start, Writes,
+    Setup, Start, Ticks, Writes,
 };
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -55,7 +55,7 @@ impl Cluster {
             // A node purges its log only at a snapshot, after each quarter of the kept entries.
             Kind::Openraft(_, it) | Kind::Openraft09(_, it) => it.kept_entries() * 5 / 4,
             Kind::RaftRs(_) => COMPACT_ENTRIES,
-            Kind::Groups(_) => 0,
+            Kind::ManyGroups(..) | Kind::Groups(_) => 0,
         };
         Ok(Self { name, launched, writer, confirmed, index: 0, full_index })
     }
@@ -71,6 +71,7 @@ impl Cluster {
             Kind::Groups(_) => (2, 2),
             Kind::Openraft(Network::None, _)
             | Kind::Openraft09(Network::None, _)
+            | Kind::ManyGroups(Network::None, _)
             | Kind::RaftRs(Network::None) => (3, 1),
             _ => (3, 3),
         };
@@ -105,6 +106,10 @@ impl Cluster {
         self.launched.ask_all(op, Nothing {}, ANSWER_TIME_MAX)
     }
 
+    fn set_ticks(&mut self, are_on: bool) -> Result<Vec<Nothing>, String> {
+        self.launched.ask_all("ticks", Ticks { are_on }, ANSWER_TIME_MAX)
+    }
+
     /// Runs a load, and checks that all nodes have applied its writes. Error messages call the load `name`.
     pub(super) fn run(
         &mut self,
@@ -113,13 +118,16 @@ impl Cluster {
     ) -> Result<(Trial, TrialWrites), BenchError> {
         name.clone_into(&mut self.launched.load);
         let ran = self.try_run(load).map_err(|reason| self.launched.failed(reason))?;
-        match self.find_skip(ran.0.operations).map_err(|reason| self.launched.failed(reason))? {
+        // Without proposers, the operations are ticks.
+        let values = if load.window == 0 { 0 } else { ran.0.operations };
+        match self.find_skip(values).map_err(|reason| self.launched.failed(reason))? {
             Some(skip) => Err(self.launched.failed(Fault::Wrong(skip))),
             None => Ok(ran),
         }
     }
 
     fn try_run(&mut self, load: Load) -> Result<(Trial, TrialWrites), String> {
+        self.set_ticks(true)?;
         let earlier: Vec<Writes> = self.ask_all("writes")?;
         let before: Vec<Consumed> = self.ask_all("usage")?;
         let relayed = self.launched.relayed_bytes();
@@ -128,6 +136,7 @@ impl Cluster {
         let relayed_bytes = self.launched.relayed_bytes() - relayed;
         let after: Vec<Consumed> = self.ask_all("usage")?;
         let later: Vec<Writes> = self.ask_all("writes")?;
+        self.set_ticks(false)?;
         let Latencies { latencies_us } =
             self.launched.ask(self.writer, "latencies", Nothing {}, ANSWER_TIME_MAX)?;
         let mut writes = later.into_iter().zip(earlier).map(|(now, then)| now.since(then));

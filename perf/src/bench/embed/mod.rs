@@ -13,9 +13,10 @@ use super::distance::Distance;
 use super::error::BenchError;
 use super::process::Contender;
 use super::report::row::{
-    BARE_RAFT, BARE_SOCKET, CPU, CPU_ABOVE_RAFT, FOLLOWER_WRITES, IN_GROUPS, JSON_HTTP,
-    LEADER_WRITES, MAX, NO_GROUPS, ONE_GROUP, OPENRAFT, OPENRAFT_09, OURS, PACKED, PIPELINED,
-    PLAIN_SOCKET, POSTCARD, Part, RAFT_RS, Row, SENT, SHARE_OF_TONIC, TONIC, UNARY_TONIC,
+    BARE_RAFT, BARE_SOCKET, CPU, CPU_ABOVE_RAFT, FOLLOWER_WRITES, IDLE_GROUPS, IN_GROUPS,
+    JSON_HTTP, LEADER_WRITES, MANY_GROUPS, MAX, NO_GROUPS, ONE_GROUP, OPENRAFT, OPENRAFT_09, OURS,
+    PACKED, PIPELINED, PLAIN_SOCKET, POSTCARD, Part, RAFT_RS, Row, SENT, SHARE_OF_TONIC, TONIC,
+    UNARY_TONIC,
 };
 use super::report::{About, PartRun, Report};
 use super::scratch::remove_on_signals;
@@ -67,15 +68,15 @@ pub(crate) fn measure(
             "this load has its logs in memory; --disk needs --service or --production",
         ));
     }
-    for options in service.iter().chain([options]) {
-        measure_commits(&contender, options, plan, report)?;
+    if options.many_groups.is_empty() {
+        for options in service.iter().chain([options]) {
+            measure_commits(&contender, options, plan, report)?;
+        }
+        measure_sending_in_groups(&contender, options, plan, report)?;
     }
-    let counts = [(OURS, options.groups), (ONE_GROUP, 1), (NO_GROUPS, 0)];
-    let mut pairs =
-        start(&contender, counts.map(|(name, count)| (name, Kind::Groups(count))), options)?;
-    let load = Load { window: GROUPS_WINDOW, bytes: 256, time: plan.budget, pause: None };
-    let input = format!("{} groups", options.groups);
-    add_rows(&mut pairs, IN_GROUPS, &input, load, plan, distance, report)?;
+    for &groups in &options.many_groups {
+        measure_many_groups(&contender, groups, options, plan, report)?;
+    }
 
     let others = built.networks.iter().filter_map(|(network, version, about)| {
         Some(About::new(NETWORKS.iter().find(|it| it.1 == *network)?.0, version, about))
@@ -122,6 +123,42 @@ fn measure_commits(
             let (input, distance) = (options.input(proposers), options.distance());
             add_rows(&mut clusters, operation, &input, load, plan, distance, report)?;
         }
+    }
+    Ok(())
+}
+
+/// Measures the transport with groups, but without a raft.
+fn measure_sending_in_groups(
+    contender: &Contender,
+    options: &Options,
+    plan: Plan,
+    report: &mut Report,
+) -> Result<(), BenchError> {
+    let counts = [(OURS, options.groups), (ONE_GROUP, 1), (NO_GROUPS, 0)];
+    let mut pairs =
+        start(contender, counts.map(|(name, count)| (name, Kind::Groups(count))), options)?;
+    let load = Load { window: GROUPS_WINDOW, bytes: 256, time: plan.budget, pause: None };
+    let input = format!("{} groups", options.groups);
+    add_rows(&mut pairs, IN_GROUPS, &input, load, plan, options.distance(), report)
+}
+
+/// Measures this many groups of raft-rs, idle and then with proposers.
+fn measure_many_groups(
+    contender: &Contender,
+    groups: u32,
+    options: &Options,
+    plan: Plan,
+    report: &mut Report,
+) -> Result<(), BenchError> {
+    let kinds = NETWORKS.map(|(name, network)| (name, Kind::ManyGroups(network, groups)));
+    let (mut clusters, distance) = (start(contender, kinds, options)?, options.distance());
+    let groups = format!("{groups} group{}", if groups == 1 { "" } else { "s" });
+    let idle = Load { window: 0, bytes: options.bytes, time: plan.budget, pause: None };
+    add_rows(&mut clusters, IDLE_GROUPS, &groups, idle, plan, distance, report)?;
+    for &proposers in options.proposers() {
+        let load = Load { window: proposers.into(), ..idle };
+        let input = format!("{groups}, {}", options.input(proposers));
+        add_rows(&mut clusters, MANY_GROUPS, &input, load, plan, distance, report)?;
     }
     Ok(())
 }

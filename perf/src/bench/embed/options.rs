@@ -52,6 +52,10 @@ pub(crate) struct Options {
     #[arg(long, conflicts_with_all = ["vector", "pack"])]
     pub(super) prost: bool,
 
+    /// Measure only raft-rs with these numbers of groups, idle and with 256 proposers or those of --proposers, beside a tonic that batches
+    #[arg(long, value_name = "N,...", value_delimiter = ',', value_parser = clap::value_parser!(u32).range(1..=100_000), conflicts_with_all = ["service", "vector", "pack", "at_follower", "production", "prost", "groups"])]
+    pub(super) many_groups: Vec<u32>,
+
     /// How many groups share the connections
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(super) groups: u32,
@@ -64,6 +68,7 @@ impl Options {
     /// Returns the options of the service's load, if no option has chosen another one.
     pub(super) fn default_service(&self) -> Option<Self> {
         let is_default = self.proposers.is_empty()
+            && self.many_groups.is_empty()
             && self.bytes == DEFAULT_BYTES
             && self.distance.is_loopback()
             && self.variations().next().is_none();
@@ -73,6 +78,7 @@ impl Options {
     pub(super) fn proposers(&self) -> &[u16] {
         match &self.proposers[..] {
             [] if self.service => &[64],
+            [] if !self.many_groups.is_empty() => &[256],
             [] => &[1, 16, 256],
             given => given,
         }
@@ -112,6 +118,7 @@ impl Options {
             Kind::Openraft(it, _) if !self.prost && !self.vector => (it, &[Pipelined, Postcard]),
             Kind::Openraft09(it, _) if !self.prost => (it, &[Tonic, Json, BareSocket]),
             Kind::RaftRs(it) if !self.vector && !self.pack => (it, &[Pipelined, Postcard, Json]),
+            Kind::ManyGroups(it @ (Raftwire | Tonic | Network::None), _) => (it, &[]),
             Kind::Groups(_) => return self.variations().next().is_none(),
             _ => return false,
         };

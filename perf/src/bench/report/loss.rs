@@ -145,7 +145,7 @@ mod tests {
         let lost =
             |rate, other| counts(&[row(EVERY, OURS, &RATE, rate), row(EVERY, other, &RATE, 5e5)]);
         assert_eq!([5e5, 4.6e5, 3e5].map(|rate| lost(rate, TONIC)), [(0, 0), (0, 1), (1, 0)]);
-        for no_rival in [BARE_SOCKET, LAST_RELEASE, "raftwire, polling"] {
+        for no_rival in [BARE_SOCKET, LAST_RELEASE, "raftwire, packed"] {
             assert_eq!(lost(3e5, no_rival), (0, 0), "{no_rival}");
         }
     }

@@ -62,6 +62,8 @@ pub(crate) const PHASES_P99: &str = "phases of a commit, p99";
 pub(crate) const OPENRAFT: &str = "commit with openraft";
 pub(crate) const OPENRAFT_09: &str = "commit with openraft 0.9";
 pub(crate) const RAFT_RS: &str = "commit with raft-rs";
+pub(crate) const MANY_GROUPS: &str = "commit in many groups";
+pub(crate) const IDLE_GROUPS: &str = "tick of an idle group";
 pub(crate) const IN_GROUPS: &str = "send in groups";
 
 /// The operations of clients.

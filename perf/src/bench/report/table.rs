@@ -8,7 +8,7 @@ use super::row::{
     ALLOCATED, ALLOCATIONS, BARE_FSYNC, BARE_RAFT, BARE_SOCKET, BUFFA, CEILING, CLOSED_BY_LEADER,
     COLD_RESTART, COPIED, CPU, CPU_ABOVE_RAFT, DURING_COMPACTION, DURING_FIRST_COMPACTION,
     DURING_SNAPSHOT, ETCD, FAILED, FIRST_READ, FOLLOWER_FSYNCS, FOLLOWER_MEMORY, FOLLOWER_WRITES,
-    GAP, IN_GROUPS, INVALID_SAMPLES, JSON_HTTP, LAST_P50, LAST_RELEASE, LATENCY,
+    GAP, IDLE_GROUPS, IN_GROUPS, INVALID_SAMPLES, JSON_HTTP, LAST_P50, LAST_RELEASE, LATENCY,
     LEADER_ALLOCATIONS, LEADER_CPU, LEADER_FSYNCS, LEADER_MEMORY, LEADER_SYSCALLS, LEADER_WRITES,
     MAX, MEMORY, Measure, Metric, OFF_FOLLOWER, OFF_LEADER_WAL, OURS, P50, P99, P999, PACKED,
     PHASES, PHASES_MEAN, PLAIN, PLAIN_SOCKET, Part, QUICK_PROTOBUF, QUIET, RATE, RELAYED,
@@ -205,6 +205,10 @@ fn note(part: Part, operation: &str) -> &'static str {
         }
         _ if operation == IN_GROUPS => {
             "For one append of 256 B and its answer, both processes together. The groups alternate."
+        }
+        _ if operation == IDLE_GROUPS => {
+            "For one group of raft-rs and 100 ms, in which it has two heartbeats and their answers. All three nodes \
+             together. The ticks set the rate."
         }
         Part::Embed => {
             "For one value, all three nodes together. The logs are in memory, unless the input \

@@ -6,10 +6,9 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use clap::ValueEnum;
-use raftwire::transport::Polling;
 
 use super::bare::Bare;
-use super::ours::{Ours, POLLED};
+use super::ours::Ours;
 use super::plain::Plain;
 use super::protocol::{AnswerEvery, Connect, Run, Start, Usage};
 use super::stub::Stub;
@@ -26,9 +25,6 @@ pub(crate) struct Args {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Which {
     Raftwire,
-    RaftwirePolling,
-    RaftwireSleeping,
-    RaftwireAdaptive,
     RaftwireWithoutParts,
     Plain,
     Tonic,
@@ -39,15 +35,6 @@ enum Which {
 pub(crate) fn run(args: &Args) -> ExitCode {
     match args.transport {
         Which::Raftwire => drive(Ours::start),
-        Which::RaftwirePolling => drive::<Ours>(|start, stub| {
-            Ours::start_with(start, stub, |it| it.polling = Polling::For(POLLED))
-        }),
-        Which::RaftwireSleeping => drive::<Ours>(|start, stub| {
-            Ours::start_with(start, stub, |it| it.polling = Polling::Never)
-        }),
-        Which::RaftwireAdaptive => drive::<Ours>(|start, stub| {
-            Ours::start_with(start, stub, |it| it.polling = Polling::Adaptive)
-        }),
         Which::RaftwireWithoutParts => drive::<Ours>(|start, stub| {
             Ours::start_with(start, stub, |it| it.snapshot_limits.sends_parts = false)
         }),

@@ -72,11 +72,10 @@ pub(super) fn measure(
     report: &mut Report,
 ) -> Result<PartRun, BenchError> {
     let plan = settings.plan(if settings.against_etcd() { AGAINST } else { QUICK }, FULL);
-    let [mut all, mut variants] = rust()?;
+    let mut all = rust()?;
     let mut scratch = None;
     if options.tls {
         all.truncate(1);
-        variants.clear();
         remove_on_signals()?;
         scratch = Some(Scratch::inside(&std::env::temp_dir())?);
     }
@@ -97,7 +96,6 @@ pub(super) fn measure(
     if has_etcd {
         by_streams.extend(mixed(&by_streams).into_iter().flatten());
     }
-    let variants: Vec<_> = variants.iter().map(ends).collect();
     let start = |all: &[Ends]| all.iter().map(Ends::start).collect::<Result<Vec<_>, _>>();
 
     let shapes = if options.shapes.is_empty() { &STREAM_GRID[..] } else { &options.shapes };
@@ -105,8 +103,6 @@ pub(super) fn measure(
     let mut counter = Counter::new();
     let mut ciphers = BTreeSet::new();
     for shape in shapes {
-        // Variants of raftwire differ only in round trips, which are measured with the smallest
-        // message.
         let has_round_trips = *shape == STREAM_GRID[0];
         let mut pairs = start(&by_streams)?;
         ciphers.extend(pairs.iter().filter_map(|pair| pair.cipher.clone()));
@@ -119,7 +115,6 @@ pub(super) fn measure(
         compete(EVERY, run(*shape, Answers::Every, &plan), &mut pairs)?;
         compete(SPARSE, run(*shape, Answers::Sparse, &plan), &mut pairs)?;
         if has_round_trips {
-            pairs.extend(start(&variants)?);
             compete(ROUND_TRIP, run(*shape, Answers::RoundTrip, &plan), &mut pairs)?;
         }
         drop(pairs);
@@ -134,13 +129,12 @@ pub(super) fn measure(
     if options.tls {
         conditions.insert("tls".to_owned(), Vec::from_iter(ciphers).join(", "));
     }
-    let abouts = by_streams.into_iter().chain(variants).map(|ends| ends.about);
+    let abouts = by_streams.into_iter().map(|ends| ends.about);
     Ok(plan.part_run(Part::Stream, conditions, abouts.collect()))
 }
 
-/// Returns the transports written in Rust, raftwire first, and the variants of raftwire. Each end is
-/// this program.
-fn rust() -> Result<[Vec<Contender>; 2], BenchError> {
+/// Returns the transports written in Rust, raftwire first. Each end is this program.
+fn rust() -> Result<Vec<Contender>, BenchError> {
     let program =
         std::env::current_exe().map_err(|source| BenchError::io("this program", source))?;
     let contender = |name: &str, transport: &'static str, version: &str, about: &str| Contender {
@@ -153,18 +147,11 @@ fn rust() -> Result<[Vec<Contender>; 2], BenchError> {
     let [prost, tokio] = [option_env!("RAFTWIRE_PROST"), option_env!("RAFTWIRE_TOKIO")];
     let grpc = versions([option_env!("RAFTWIRE_TONIC"), prost, tokio]);
     let prost = versions([prost, option_env!("RAFTWIRE_TOKIO_UTIL"), tokio]);
-    Ok([
-        vec![
-            contender(OURS, "raftwire", raftwire, ours::ABOUT),
-            contender(PLAIN, "plain", &prost, plain::ABOUT),
-            contender(TONIC, "tonic", &grpc, tonic::ABOUT),
-            contender(BARE_SOCKET, "bare", raftwire, bare::ABOUT),
-        ],
-        vec![
-            contender("raftwire, polling", "raftwire-polling", raftwire, ours::ABOUT_POLLING),
-            contender("raftwire, sleeping", "raftwire-sleeping", raftwire, ours::ABOUT_SLEEPING),
-            contender("raftwire, adaptive", "raftwire-adaptive", raftwire, ours::ABOUT_ADAPTIVE),
-        ],
+    Ok(vec![
+        contender(OURS, "raftwire", raftwire, ours::ABOUT),
+        contender(PLAIN, "plain", &prost, plain::ABOUT),
+        contender(TONIC, "tonic", &grpc, tonic::ABOUT),
+        contender(BARE_SOCKET, "bare", raftwire, bare::ABOUT),
     ])
 }
 

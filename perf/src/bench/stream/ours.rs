@@ -24,15 +24,6 @@ use crate::bench::shape::TERM;
 
 pub(crate) const ABOUT: &str = "raftwire's transport with its defaults and `is_duplex`, with every \
     check, on its own Driver. Messages are sent by reference.";
-pub(crate) const ABOUT_POLLING: &str = "as raftwire, but a reader without data busy-polls for 1 ms \
-    before it sleeps, which takes a core.";
-pub(crate) const ABOUT_SLEEPING: &str =
-    "as raftwire: a reader without data sleeps at once, which is the default.";
-pub(crate) const ABOUT_ADAPTIVE: &str = "as raftwire, but a reader without data busy-polls for up \
-    to 100 us if answers usually come within 30 us.";
-
-/// Longer than any round trip, so that the reader never sleeps.
-pub(crate) const POLLED: Duration = Duration::from_millis(1);
 
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(30);
 

@@ -41,7 +41,7 @@ pub(crate) fn measure(
     expect_room_for_data(&options.tmpfs, 0, (2 * u64::from(options.mib) + 64) << 20)?;
     remove_on_signals()?;
     let plan = settings.plan((3, Duration::ZERO), (7, Duration::ZERO));
-    let [mut all, _] = rust()?;
+    let mut all = rust()?;
     all.truncate(1);
     let mut in_parts = all[0].clone();
     in_parts.about.contender += ", in parts";

@@ -91,8 +91,15 @@ async fn serve<M: TransportMessage>(
     let answers = is_appends.then(|| context.pool_for_answers(connection.is_peer));
     drop(slot);
     if let Some(peer) = context.peers.receiver(to) {
-        let (reader, is_raftwire) = (connection.claim, connection.server.is_raftwire);
-        let stream = Outgoing { codec, carriage, is_packed, answers, reader, is_raftwire };
+        let stream = Outgoing {
+            codec,
+            carriage,
+            is_packed,
+            answers,
+            reader: connection.claim,
+            is_raftwire: connection.server.is_raftwire,
+            reads_short_frames: connection.server.reads_short_frames,
+        };
         stream.write(&context, &peer, connection.socket).await;
     }
 }

@@ -16,7 +16,9 @@ use super::route::{Endpoint, route};
 use crate::MemberId;
 use crate::http::{Body, HeadLimits, Headers, RequestHead};
 use crate::transport::peer::contact::Membership;
-use crate::transport::protocol::identity::{DUPLEX, Identity, is_raftwire, names_duplex};
+use crate::transport::protocol::identity::{
+    DUPLEX, Identity, is_raftwire, names_duplex, reads_short_frames,
+};
 use crate::transport::protocol::response::{HttpResponse, write_duplex_head, write_stream_head};
 use crate::transport::protocol::signature::Signature;
 use crate::transport::protocol::stream_codec::StreamCodec;
@@ -37,6 +39,7 @@ pub(super) struct HttpServer {
     greeter: Greeter,
     /// Whether raftwire has asked for the stream, and not etcd.
     pub(super) is_raftwire: bool,
+    pub(super) reads_short_frames: bool,
     /// The ids, the version and the dialect from the headers of the last refused request, for the log.
     pub(super) refused: Signature,
 }
@@ -109,6 +112,7 @@ impl HttpServer {
             incomplete: 0,
             greeter: Greeter::default(),
             is_raftwire: false,
+            reads_short_frames: false,
             refused: Signature::default(),
         }
     }
@@ -194,6 +198,7 @@ impl HttpServer {
             Ok(Endpoint::Stream { codec, from }) => {
                 let closes = !head.keeps_alive();
                 self.is_raftwire = is_raftwire(&head.headers);
+                self.reads_short_frames = reads_short_frames(&head.headers);
                 write_stream_head(
                     identity,
                     &http_date(now()),

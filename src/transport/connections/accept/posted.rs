@@ -114,9 +114,6 @@ impl<M: TransportMessage> TaskContext<M> {
         if self.is_of_removed(&message) {
             return Ok(false);
         }
-        if message.head().reject {
-            self.peers.receiver(from).inspect(|it| it.repeats.rejected(group, &message.head()));
-        }
         let (handler, has_groups) = (&self.handler, self.config.has_groups);
         let class = MessageClass::of(message.head().message_type);
         let is_ready = poll_fn(|cx| {

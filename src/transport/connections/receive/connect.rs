@@ -8,7 +8,7 @@ use crate::transport::connections::context::TaskContext;
 use crate::transport::connections::remotes::announced_urls;
 use crate::transport::net::client::HttpClient;
 use crate::transport::peer::Peer;
-use crate::transport::protocol::identity::{DUPLEX, Process, names_duplex};
+use crate::transport::protocol::identity::{DUPLEX, Process, names_duplex, reads_short_frames};
 use crate::transport::protocol::request::{
     check_stream_response, duplex_request, named_probe_request, probe_request, stream_request,
     with_compression,
@@ -27,6 +27,8 @@ pub(super) struct Connected {
     pub(super) received: Bytes,
     /// Whether the peer reads the answers from this connection.
     pub(super) is_duplex: bool,
+    /// Whether these answers may take short frames.
+    pub(super) reads_short_frames: bool,
     /// Whether the body consists of packs.
     #[cfg(feature = "compression")]
     pub(super) is_packed: bool,
@@ -207,6 +209,7 @@ impl<'a, M: 'static> Opener<'a, M> {
             body,
             received,
             is_duplex,
+            reads_short_frames: reads_short_frames(&head.headers),
             #[cfg(feature = "compression")]
             is_packed: context.identity.compresses_with(&head.headers),
             may_upgrade: false,

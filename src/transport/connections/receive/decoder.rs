@@ -74,6 +74,24 @@ impl<M: RaftMessage> StreamDecoder<M> {
         if self.is_decoding { self.frames.decode(&mut self.buffer) } else { Ok(None) }
     }
 
+    /// Fills `batch` with the messages that have arrived, until it has `len_max`. Only a stream with groups has any.
+    pub(super) fn decode_batch(
+        &mut self,
+        batch: &mut Vec<(GroupId, M)>,
+        len_max: usize,
+    ) -> Result<(), ConnectionError> {
+        loop {
+            if self.is_decoding
+                && let FrameDecoder::Groups(decoder) = &mut self.frames
+            {
+                decoder.decode_batch(&mut self.buffer, batch, len_max)?;
+            }
+            if batch.len() >= len_max || !self.advance()? {
+                return Ok(());
+            }
+        }
+    }
+
     /// Records a link heartbeat. The stream releases its block if it has received few bytes since the last link heartbeat.
     #[cold]
     pub(super) fn tick(&mut self) {

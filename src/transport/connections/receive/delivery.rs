@@ -1,10 +1,11 @@
 //! Reads an open stream and passes its messages to the handler.
 //!
-//! `reader.rs` dials and reconnects. `decoder.rs` turns the bytes into messages.
+//! `reader.rs` dials and reconnects. `decoder.rs` turns the bytes into messages, and `delivery/handing.rs` calls the handler.
 //!
 //! Source: etcd 3.7.4, `rafthttp/stream.go:470-558` (`streamReader.decodeLoop`).
 
-use super::busy_poll::BusyPoll;
+mod handing;
+
 use super::decoder::StreamDecoder;
 use super::held_groups::HeldGroups;
 use super::held_proposals::HeldProposals;
@@ -20,11 +21,8 @@ use crate::transport::peer::Peer;
 use crate::transport::protocol::MEMORY_RETRY;
 use crate::transport::protocol::stream_codec::StreamCodec;
 use crate::transport::report::message_class::ClassCounts;
-use crate::transport::report::message_class::is_peer_message;
 use crate::transport::report::stats::StreamCounters;
-use crate::transport::{
-    BoxSocket, ConnectionError, Event, MessageClass, Polling, StreamKind, TransportMessage,
-};
+use crate::transport::{BoxSocket, ConnectionError, Event, StreamKind, TransportMessage};
 use crate::{GroupId, codec};
 use bytes::{BufMut, Bytes};
 use std::future::Future;
@@ -33,12 +31,6 @@ use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, Sleep, sleep};
-
-/// How many messages the reader delivers before it yields. The writers then send the handler's answers.
-///
-/// On a busy link with messages of 64 bytes each way, a limit of 256 costs 0.012 system calls per message, and
-/// 1024 costs 0.0044. A higher limit delays the first answer: 1024 messages take a quarter of a millisecond.
-const MESSAGES_PER_POLL: u32 = 1024;
 
 /// The reader reads again before it yields, until it has read this many bytes or decoded this many frames.
 ///
@@ -64,12 +56,13 @@ pub(super) struct Delivery<'a, M: TransportMessage> {
     #[cfg(feature = "compression")]
     unpacking: Option<Box<Unpacking>>,
     decoder: StreamDecoder<M>,
+    /// The list for the next batch, if the handler takes batches.
+    batch: Option<Vec<(GroupId, M)>>,
     held: HeldProposals<M>,
     held_groups: HeldGroups,
     /// The messages that were dropped and are not reported yet.
     dropped: Option<ClassCounts>,
     timeout: ProgressTimeout,
-    busy_poll: BusyPoll,
     threshold: ReadThreshold,
     /// Set while the pool has no memory.
     memory_retry: Option<Pin<Box<Sleep>>>,
@@ -119,11 +112,11 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             #[cfg(feature = "compression")]
             unpacking: None,
             decoder: StreamDecoder::new(codec, codec_config, body, buffer),
+            batch: (config.has_groups && context.handler.takes_batches()).then(Vec::new),
             held: HeldProposals::new(),
             held_groups: HeldGroups::new(),
             dropped: None,
             timeout: ProgressTimeout::new(config.timeouts.read),
-            busy_poll: BusyPoll::new(config.polling),
             threshold: ReadThreshold::new(),
             memory_retry: None,
             is_idle: false,
@@ -176,11 +169,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
         let is_drained = is_drained
             || (self.unpacking.as_deref().is_some_and(Unpacking::is_drained)
                 && self.decoder.is_between_frames());
-        is_drained
-            && self.held.len() == 0
-            && self.held_groups.is_empty()
-            && self.early.is_empty()
-            && self.context.config.polling == Polling::Never
+        is_drained && self.held.len() == 0 && self.held_groups.is_empty() && self.early.is_empty()
     }
 
     fn poll_once(&mut self, socket: &mut BoxSocket, cx: &mut Context<'_>) -> Poll<ConnectionError> {
@@ -299,7 +288,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             Poll::Ready(Ok(bytes)) => Poll::Ready(self.deliver_read(bytes, now, socket, cx)),
             Poll::Ready(Err(error)) => Poll::Ready(Err(ConnectionError::Io(error))),
             Poll::Pending => {
-                self.wait_for(self.decoder.missing_bytes(), now, socket, cx);
+                self.wait_for(self.decoder.missing_bytes(), socket, cx);
                 Poll::Pending
             }
         }
@@ -319,7 +308,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
         cx: &mut Context<'_>,
     ) -> Poll<Result<Delivered, ConnectionError>> {
         let Poll::Ready(progress) = read? else {
-            self.wait_for((missing > 0).then_some(missing), now, socket, cx);
+            self.wait_for((missing > 0).then_some(missing), socket, cx);
             return Poll::Pending;
         };
         let Progress { read, plain } = progress.ok_or_else(|| self.decoder.finish())?;
@@ -342,7 +331,6 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
         self.peer.receipts.read(self.kind.into(), bytes);
         self.since_yield.bytes += bytes;
         self.timeout.progress_at(now);
-        self.busy_poll.received(now);
         self.threshold.received();
         let result = self.deliver(cx);
         self.reads = self.reads.wrapping_add(1);
@@ -357,175 +345,9 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
     ///
     /// Also sets `is_idle` if the reader has nothing left.
     #[inline(always)]
-    fn wait_for(
-        &mut self,
-        missing: Option<usize>,
-        now: Instant,
-        socket: &BoxSocket,
-        cx: &mut Context<'_>,
-    ) {
-        // Sleep if a part of a frame or a chunk is missing. Busy-polling would read the rest in small pieces.
+    fn wait_for(&mut self, missing: Option<usize>, socket: &BoxSocket, cx: &mut Context<'_>) {
         self.threshold.wait_for(missing.unwrap_or(1), socket, cx);
-        if missing.is_none() && self.busy_poll.continues(now) {
-            cx.waker().wake_by_ref();
-        }
         self.is_idle = self.has_nothing_left();
-    }
-
-    /// Passes received messages to the handler, up to [`MESSAGES_PER_POLL`].
-    fn deliver(&mut self, cx: &mut Context<'_>) -> Result<Delivered, ConnectionError> {
-        let context = self.context;
-        let from = self.peer.id;
-        let is_ignored = self.peer.is_ignored();
-        let mut delivered = if self.held.len() > 0 { self.deliver_held(cx) } else { 0 };
-        if !self.held_groups.is_empty() {
-            delivered += self.deliver_held_groups(cx);
-        }
-        let waits_for_appends = self.kind == StreamKind::MsgApp && !context.config.has_groups;
-        let (mut frames, mut has_request) = (0, false);
-        let result = loop {
-            if frames == MESSAGES_PER_POLL {
-                break Ok(Delivered::Progress);
-            }
-            if context.handler.poll_ready(from, cx).is_pending()
-                || (waits_for_appends && context.handler.poll_append_ready(from, cx).is_pending())
-            {
-                break Ok(Delivered::NotReady);
-            }
-            match self.decoder.decode() {
-                Ok(Some(frame)) => {
-                    frames += 1;
-                    if !frame.deviations.is_empty() {
-                        self.counters.deviated();
-                    }
-                    let head = frame.message.head();
-                    if head.is_link_heartbeat() {
-                        self.peer.receipts.receive(&head);
-                        self.decoder.tick();
-                        continue;
-                    }
-                    if is_ignored {
-                        continue;
-                    }
-                    let (class, group) =
-                        (MessageClass::of(head.message_type), self.decoder.group());
-                    if (class == MessageClass::Other && !is_peer_message(head.message_type))
-                        || (self.is_answers && class != MessageClass::AppendResponse)
-                        || (group.is_none() && head.to != context.config.id)
-                    {
-                        self.counters.rejected();
-                        continue;
-                    }
-                    if head.reject {
-                        self.peer.repeats.rejected(group.unwrap_or(GroupId(0)), &head);
-                    }
-                    has_request |=
-                        matches!(class, MessageClass::Proposal | MessageClass::ReadIndex);
-                    match (group, class) {
-                        (Some(group), _) if self.is_group_ready(group, class, cx) => {
-                            delivered += 1;
-                            context.handler.group_message(from, group, frame.message);
-                        }
-                        (Some(group), _) => {
-                            let dialect = context.config.codec.dialect;
-                            if !self.held_groups.push(group, &frame.message, dialect, cx.waker()) {
-                                self.count_dropped(class);
-                            }
-                        }
-                        (None, MessageClass::Proposal) if !self.is_ready_for_proposal(cx) => {
-                            if !self.held.push(frame.message, frame.len) {
-                                self.count_dropped(class);
-                            }
-                        }
-                        // To wait here would hold back the heartbeats behind this append.
-                        (None, MessageClass::Append)
-                            if !waits_for_appends
-                                && context.handler.poll_append_ready(from, cx).is_pending() =>
-                        {
-                            self.count_dropped(class);
-                        }
-                        (None, _) => {
-                            delivered += 1;
-                            context.handler.message(from, frame.message);
-                        }
-                    }
-                }
-                Ok(None) => match self.decoder.advance() {
-                    Ok(true) => {}
-                    Ok(false) if frames == 0 => break Ok(Delivered::Nothing),
-                    Ok(false) => break Ok(Delivered::Progress),
-                    Err(error) => break Err(error),
-                },
-                Err(error) => break Err(error.into()),
-            }
-        };
-        self.since_yield.frames += frames;
-        if has_request {
-            self.peer.record_request();
-        }
-        if delivered > 0 {
-            self.counters.received_messages(delivered);
-            context.emit(&Event::Delivered { peer: from });
-        }
-        if let Some(dropped) = self.dropped.take() {
-            self.report_dropped(&dropped);
-        }
-        result
-    }
-
-    /// Whether a message of `group` can be delivered now. Only appends and proposals ever wait.
-    #[inline]
-    fn is_group_ready(&self, group: GroupId, class: MessageClass, cx: &mut Context<'_>) -> bool {
-        !class.is_bulk()
-            || (!self.held_groups.holds(group)
-                && self.context.handler.poll_group_ready(self.peer.id, group, class, cx).is_ready())
-    }
-
-    /// Passes held messages to the groups that have become ready. Returns how many.
-    fn deliver_held_groups(&mut self, cx: &mut Context<'_>) -> u32 {
-        let (handler, from) = (&self.context.handler, self.peer.id);
-        self.held_groups.release(
-            cx,
-            |group, class, cx| {
-                ready!(handler.poll_ready(from, cx));
-                handler.poll_group_ready(from, group, class, cx)
-            },
-            |group, message| handler.group_message(from, group, message),
-        )
-    }
-
-    /// Whether the handler is ready for a proposal, and no earlier one waits.
-    fn is_ready_for_proposal(&self, cx: &mut Context<'_>) -> bool {
-        self.held.len() == 0
-            && self.context.handler.poll_proposal_ready(self.peer.id, cx).is_ready()
-    }
-
-    /// Passes held proposals to the handler while it is ready. Returns how many.
-    #[cold]
-    fn deliver_held(&mut self, cx: &mut Context<'_>) -> u32 {
-        let (handler, from) = (&self.context.handler, self.peer.id);
-        let mut delivered = 0;
-        while self.held.len() > 0
-            && handler.poll_ready(from, cx).is_ready()
-            && handler.poll_proposal_ready(from, cx).is_ready()
-            && let Some(proposal) = self.held.pop()
-        {
-            delivered += 1;
-            handler.message(from, proposal);
-        }
-        delivered
-    }
-
-    #[cold]
-    fn count_dropped(&mut self, class: MessageClass) {
-        self.dropped.get_or_insert_default().add(class);
-    }
-
-    fn report_dropped(&self, dropped: &ClassCounts) {
-        for (class, messages) in dropped.iter() {
-            self.counters.dropped_messages(messages);
-            self.context.emit(&Event::Dropped { peer: self.peer.id, class, messages });
-        }
     }
 }
 
@@ -533,13 +355,4 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
 #[inline]
 fn is_empty(socket: &BoxSocket, cx: &mut Context<'_>) -> bool {
     (**socket).as_tcp().is_some_and(|socket| socket.poll_read_ready(cx).is_pending())
-}
-
-impl<M: TransportMessage> Drop for Delivery<'_, M> {
-    fn drop(&mut self) {
-        // The stream has ended. The next one may open much later, so the waiting messages are dropped.
-        let mut dropped = self.held_groups.counts();
-        (0..self.held.len()).for_each(|_| dropped.add(MessageClass::Proposal));
-        self.report_dropped(&dropped);
-    }
 }

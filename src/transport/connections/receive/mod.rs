@@ -7,7 +7,6 @@
 //! Posted messages and snapshots arrive in `accept`, because the peer dials for them.
 
 mod answers;
-mod busy_poll;
 mod connect;
 mod decoder;
 mod delivery;

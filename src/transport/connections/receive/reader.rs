@@ -197,6 +197,7 @@ impl<M: TransportMessage> StreamReader<M> {
         let kind = StreamKind::Message;
         let on_written = |messages| context.emit(&Event::Written { peer: peer.id, kind, messages });
         let encoder = Encoder::stream(context.identity.codec(kind), config.codec.clone());
+        let encoder = encoder.with_short_frames(stream.reads_short_frames);
         let (queue, counters, timeouts) = (&peer.answers, peer.counters(kind), &config.timeouts);
         let carriage = Carriage::Answers;
         let writer = StreamWriter::attach(

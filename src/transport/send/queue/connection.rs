@@ -33,8 +33,6 @@ impl SendQueue {
             is_idle: false,
             commits,
             deferral,
-            direct: None,
-            begun: None,
         });
         self.attached.store(number, Ordering::Release);
         drop(state);
@@ -107,12 +105,6 @@ impl SendQueue {
     pub(super) fn detach(&self, state: &mut State) -> Option<Waker> {
         let connection = state.connection.take()?;
         self.attached.store(0, Ordering::Release);
-        if let Some((mut batch, direct)) = connection.begun.zip(connection.direct) {
-            if batch.written.take().and_then(Result::ok) != Some(batch.buffer().len()) {
-                direct.abort();
-            }
-            state.lanes[URGENT].batches.push_front(batch);
-        }
         for lane in [URGENT, BULK] {
             state.lanes[lane].level = QueueLevel::default();
             state.lanes[lane].shares = Shares::default();
@@ -149,6 +141,7 @@ impl SendQueue {
     }
 
     /// Returns the number of the attached connection.
+    #[inline]
     pub(crate) fn connection(&self) -> Option<u64> {
         Some(self.attached.load(Ordering::Acquire)).filter(|number| *number != 0)
     }

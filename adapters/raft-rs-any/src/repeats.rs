@@ -1,7 +1,7 @@
 //! Keeps raft-rs from sending the same entries to a follower again and again.
 //!
 //! raft-rs repeats its probe at each answer to a heartbeat, and heartbeats overtake appends. It also sends up to 256
-//! appends of any size at once. So the transport remembers which entries it has queued on the current connection:
+//! appends of any size at once. So the adapter remembers which entries it has queued on the current connection:
 //!
 //! | the append | what is queued |
 //! |---|---|
@@ -14,15 +14,14 @@
 //! all earlier appends. If the follower has that entry, it confirms it. Otherwise it rejects the check, and raft-rs's next
 //! append has its entries again. So no timer has to guess whether an append is lost or only slow.
 
-use crate::raftpb::{Head, MessageType, Parts, RaftMessage};
-use crate::transport::peer::Peer;
-use crate::transport::send::{PipelineLane, Sending};
-use crate::transport::{MessageClass, SendError, StreamKind};
-use crate::{GroupId, MemberId};
-use bytes::Bytes;
+use crate::message::{WireEntry, WireMessage};
+use raftwire::raftpb::{Head, MessageType, RaftMessage};
+use raftwire::transport::internal::{AppendWay, Outlet, PeerLifetime, Sending};
+use raftwire::transport::{QueueLevel, SendError};
+use raftwire::{GroupId, MemberId};
 use rustc_hash::FxHashMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// A repeat with fewer bytes costs little more than a check, and replaces a lost append sooner.
 const REPEAT_BYTES_MIN: usize = 256;
@@ -40,26 +39,23 @@ const REPLICAS_MAX: usize = 1 << 16;
 const BACKLOG_BYTES_MIN: usize = 1 << 20;
 const BACKLOG_MESSAGES_MIN: usize = 16;
 
-/// The entries that were queued for the replicas on one peer.
-#[derive(Debug, Default)]
+type SharedQueued = Arc<Mutex<Queued>>;
+
+/// The entries that were queued, for each host.
+#[derive(Default)]
 pub(crate) struct Repeats {
-    state: Mutex<State>,
+    hosts: Mutex<FxHashMap<MemberId, (PeerLifetime, SharedQueued)>>,
+    /// Whether a heartbeat was sent. Heartbeats cause raft-rs's repeats, so all appends before the first one are sent unchanged.
     are_expected: AtomicBool,
+    /// Whether any message has reached the adapter. An application with a handler of its own may pass none on.
+    hears: AtomicBool,
 }
 
-#[derive(Debug, Default)]
-struct State {
-    way: Way,
+/// The entries that were queued for the replicas on one host.
+#[derive(Default)]
+pub(crate) struct Queued {
+    way: Option<AppendWay>,
     runs: FxHashMap<(GroupId, MemberId), Run>,
-}
-
-/// The connection that carries the appends, with its number.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Way {
-    #[default]
-    Neither,
-    Stream(u64),
-    Pipeline(u64),
 }
 
 /// Consecutive entries that were queued in one term.
@@ -82,60 +78,125 @@ struct Run {
 }
 
 impl Repeats {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Returns what was queued for the host of `outlet`.
+    pub(crate) fn of(&self, host: MemberId, outlet: &Outlet<'_>) -> SharedQueued {
+        let mut hosts = lock(&self.hosts);
+        if let Some((_, queued)) = hosts.get(&host).filter(|(lifetime, _)| lifetime.has(outlet)) {
+            return queued.clone();
+        }
+        hosts.retain(|_, (lifetime, _)| !lifetime.is_over());
+        let queued = SharedQueued::default();
+        hosts.insert(host, (outlet.lifetime(), queued.clone()));
+        queued
     }
 
-    /// Records a heartbeat to the peer. Heartbeats cause raft-rs's repeats, so all appends before the first one are sent unchanged.
+    /// Records that a heartbeat was sent.
+    #[inline]
     pub(crate) fn expect(&self) {
-        self.are_expected.store(true, Relaxed);
+        raise(&self.are_expected);
     }
 
+    /// Records a message from a host. If it shows that queued entries are missing, they may be repeated.
+    #[inline]
+    pub(crate) fn hear(&self, host: MemberId, group: GroupId, message: &WireMessage) {
+        raise(&self.hears);
+        if message.head().reject {
+            self.rejected(host, group, &message.head());
+        }
+    }
+
+    #[cold]
+    fn rejected(&self, host: MemberId, group: GroupId, answer: &Head) {
+        let queued = lock(&self.hosts).get(&host).map(|(_, queued)| queued.clone());
+        if let Some(queued) = &queued
+            && let Some(run) = lock(queued).runs.get_mut(&(group, answer.from))
+            && (answer.message_type, answer.term) == (MessageType::APP_RESP, run.term)
+            && (answer.index == run.start || (run.rejected_min..=run.last).contains(&answer.index))
+        {
+            run.last = run.start;
+        }
+    }
+}
+
+/// Sets a flag. It is read first, because each write would take its cache line from the other threads.
+#[inline]
+fn raise(flag: &AtomicBool) {
+    if !flag.load(Relaxed) {
+        flag.store(true, Relaxed);
+    }
+}
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Queued {
     /// Sends what the follower needs of an append.
-    pub(crate) fn send<M: RaftMessage>(
-        &self,
-        peer: &Peer,
-        append: &M,
+    #[inline]
+    pub(crate) fn send(
+        &mut self,
+        all: &Repeats,
+        outlet: &mut Outlet<'_>,
+        append: &WireMessage,
         sending: Sending,
     ) -> Result<(), SendError> {
-        let send = |message: &M, sending| peer.send(message, MessageClass::Append, sending);
-        let (head, entries, way) = (append.head(), append.entries(), Way::of(peer));
-        if way == Way::Neither || (entries.is_empty() && matches!(way, Way::Stream(_))) {
-            return send(append, sending);
+        match outlet.append_way() {
+            None => outlet.send(append, sending),
+            Some(AppendWay::Stream(_)) if append.entries().is_empty() => {
+                outlet.send(append, sending)
+            }
+            Some(way) => self.send_on(way, all, outlet, append, sending),
         }
-        let mut state = self.state();
-        if state.way != way || state.runs.len() > REPLICAS_MAX {
-            state.restart(way, peer);
+    }
+
+    fn send_on(
+        &mut self,
+        way: AppendWay,
+        all: &Repeats,
+        outlet: &mut Outlet<'_>,
+        append: &WireMessage,
+        sending: Sending,
+    ) -> Result<(), SendError> {
+        if self.way != Some(way) || self.runs.len() > REPLICAS_MAX {
+            self.restart(way, outlet);
         }
-        let run = state.runs.entry((sending.group, head.to)).or_default();
+        let (head, entries) = (append.head(), append.entries());
+        // If the adapter hears nothing, it cannot see a rejection either.
+        let received =
+            |outlet: &Outlet<'_>| if all.hears.load(Relaxed) { outlet.received() } else { 0 };
+        let run = self.runs.entry((sending.group, head.to)).or_default();
         let has_news = std::mem::replace(&mut run.commit, head.commit) != head.commit;
         if entries.is_empty() {
             // raft-rs also sends an empty append at each answer to a heartbeat. Each posted one takes a round trip.
             let is_repeat = !has_news && (head.term, head.index) == (run.term, run.offered);
-            return if is_repeat && !run.is_check_due() { Ok(()) } else { send(append, sending) };
+            return if is_repeat && !run.is_check_due() {
+                Ok(())
+            } else {
+                outlet.send(append, sending)
+            };
         }
         let end = head.index.saturating_add(entries.len() as u64);
         let continues = run.offer(&head, end);
-        let check = || without_first(append, entries.len());
+        let check = || append.without_first(entries.len());
         if head.index > run.last {
             // An earlier append did not fit. Its check is queued, so this one may fail.
             run.rejected_min = end.saturating_add(1);
-            let _ = send(&check(), sending);
+            let _ = outlet.send(&check(), sending);
             return Ok(());
         }
         let known = usize::try_from(run.last.min(end) - head.index).unwrap_or(0);
         let sent = if known == 0
-            || !self.are_expected.load(Relaxed)
-            || is_small::<M>(entries.iter().take(known))
-            || (!continues && run.is_unheard(peer))
+            || !all.are_expected.load(Relaxed)
+            || is_small(&entries[..known])
+            || (!continues && run.is_unheard(received(outlet)))
         {
-            send(append, sending)
+            outlet.send(append, sending)
         } else if known < entries.len() {
             run.rejected_min = run.rejected_min.min(run.last);
-            send(&without_first(append, known), sending)
+            outlet.send(&append.without_first(known), sending)
         } else if !continues && run.is_check_due() {
             run.rejected_min = run.rejected_min.min(end);
-            send(&check(), sending)
+            outlet.send(&check(), sending)
         } else {
             Ok(())
         };
@@ -145,46 +206,23 @@ impl Repeats {
             // this check lets it continue once, when the queue has drained.
             Err(SendError::QueueFull) if continues => {
                 run.rejected_min = end.saturating_add(1);
-                return send(&check(), Sending { ignores_limits: true, ..sending });
+                return outlet.send(&check(), Sending { ignores_limits: true, ..sending });
             }
             _ => {}
         }
         sent
     }
 
-    /// Records a message with `reject` from the peer. If it shows that queued entries are missing, they may be repeated.
-    #[cold]
-    pub(crate) fn rejected(&self, group: GroupId, answer: &Head) {
-        if let Some(run) = self.state().runs.get_mut(&(group, answer.from))
-            && (answer.message_type, answer.term) == (MessageType::APP_RESP, run.term)
-            && (answer.index == run.start || (run.rejected_min..=run.last).contains(&answer.index))
-        {
-            run.last = run.start;
-        }
-    }
-}
-
-impl State {
     /// Forgets all entries. The last connection may have lost them.
     #[cold]
-    fn restart(&mut self, way: Way, peer: &Peer) {
-        let posted = peer.pipeline(PipelineLane::Append);
-        let backlog = posted.level();
+    fn restart(&mut self, way: AppendWay, outlet: &mut Outlet<'_>) {
         // The stream would overtake the backlog. The follower would reject its appends, and then get the backlog twice.
-        if matches!((self.way, way), (Way::Pipeline(_), Way::Stream(_)))
-            && (backlog.bytes >= BACKLOG_BYTES_MIN || backlog.messages >= BACKLOG_MESSAGES_MIN)
-        {
-            posted.end_moved();
+        if let (Some(AppendWay::Pipeline(_)), AppendWay::Stream(_)) = (self.way, way) {
+            outlet.drop_posted_appends(|QueueLevel { messages, bytes, .. }| {
+                bytes >= BACKLOG_BYTES_MIN || messages >= BACKLOG_MESSAGES_MIN
+            });
         }
-        *self = Self { way, runs: FxHashMap::default() };
-    }
-}
-
-impl Way {
-    fn of(peer: &Peer) -> Self {
-        let posted = || peer.pipeline(PipelineLane::Append).connection().map(Self::Pipeline);
-        let stream = peer.queue(StreamKind::MsgApp).connection().map(Self::Stream);
-        stream.or_else(posted).unwrap_or_default()
+        (self.way, self.runs) = (Some(way), FxHashMap::default());
     }
 }
 
@@ -204,12 +242,10 @@ impl Run {
         continues
     }
 
-    /// Counts a repeat, and returns whether the peer's answers seem to bypass the transport, on an old network.
+    /// Counts a repeat, and returns whether the host's answers seem to bypass the adapter, on an old network.
     ///
-    /// The transport then cannot see the rejection of a check.
-    fn is_unheard(&mut self, peer: &Peer) -> bool {
-        let messages = peer.counters(StreamKind::Message).received_count();
-        let messages = messages + peer.pipeline_counters.received_count();
+    /// The adapter then cannot see the rejection of a check. `messages` is the number of all messages from the host.
+    fn is_unheard(&mut self, messages: u64) -> bool {
         let (before, repeats) = self.heard;
         self.heard = (messages, if messages == before { repeats.wrapping_add(1) } else { 1 });
         self.heard.1.is_multiple_of(UNHEARD_REPEATS_MAX)
@@ -222,34 +258,7 @@ impl Run {
     }
 }
 
-fn is_small<'a, M: RaftMessage>(entries: impl Iterator<Item = &'a M::Entry>) -> bool {
+fn is_small(entries: &[WireEntry]) -> bool {
     const FIELD_BYTES: usize = 8;
-    let len = |payload: Option<&Bytes>| payload.map_or(0, Bytes::len);
-    let bytes = |it| FIELD_BYTES + len(M::entry(it).data) + len(M::entry_extras(it).context);
-    entries.map(bytes).sum::<usize>() < REPEAT_BYTES_MIN
-}
-
-/// Returns the append that the leader would send to a follower with the first `count` entries of `append`.
-#[cold]
-fn without_first<M: RaftMessage>(append: &M, count: usize) -> M {
-    let mut head = append.head();
-    if let Some(previous) = append.entries().iter().take(count).next_back().map(M::entry) {
-        (head.index, head.log_term) = (previous.index, previous.term);
-    }
-    let copy = |entry| {
-        let (it, extras) = (M::entry(entry), M::entry_extras(entry));
-        let mut copy = M::make_entry(it.entry_type, it.term, it.index, it.data.cloned());
-        M::set_entry_extras(&mut copy, extras.sync_log, extras.context.cloned());
-        copy
-    };
-    let mut rest = M::from_parts(Parts {
-        head,
-        entries: append.entries().iter().skip(count).map(copy).collect(),
-        charge: None,
-        context: append.context().cloned(),
-        snapshot: None,
-        responses: Vec::new(),
-    });
-    rest.set_extras(append.extras());
-    rest
+    entries.iter().map(|it| FIELD_BYTES + it.payload_bytes()).sum::<usize>() < REPEAT_BYTES_MIN
 }

@@ -1,0 +1,177 @@
+//! Chooses the way of each message to a peer. [`ways`] is the table.
+//!
+//! Source: etcd 3.7.4, `rafthttp/peer.go:337-349` (`pick`).
+//! Three things differ. Appends do not take the `message` stream, where they would delay heartbeats.
+//! Heartbeats leave that stream while it has a large proposal. And if messages change to another way, the first one
+//! waits there until earlier ones have left.
+
+use super::Peer;
+use crate::GroupId;
+use crate::raftpb::RaftMessage;
+use crate::transport::report::message_class::{is_peer_message, payload_bytes};
+use crate::transport::send::{Locked, PipelineLane, SendQueue, Sending};
+use crate::transport::{MessageClass, SendError, StreamKind};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// A way to a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Way {
+    MsgApp,
+    Message,
+    /// The connection of the peer's appends, if it is duplex.
+    Answers,
+    Pipeline,
+}
+
+/// Returns the ways of a class. A message takes the first one that is open, so the first one is the usual way.
+///
+/// Only a peer without an address lacks the pipeline.
+#[inline]
+const fn ways(class: MessageClass, is_duplex: bool, has_large_proposal: bool) -> &'static [Way] {
+    match class {
+        MessageClass::Append => &[Way::MsgApp, Way::Pipeline, Way::Message],
+        MessageClass::AppendResponse if is_duplex => &[Way::Answers, Way::Message, Way::Pipeline],
+        _ if has_large_proposal && !class.is_bulk() => &[Way::Pipeline, Way::Message],
+        _ => &[Way::Message, Way::Pipeline],
+    }
+}
+
+/// The way that the messages of some classes have taken last. These classes keep their order among each other.
+#[derive(Debug)]
+pub(super) struct Route {
+    last: Mutex<Way>,
+    /// Whether the last message took another way than usual.
+    is_changed: AtomicBool,
+}
+
+impl Route {
+    /// Returns the routes of [`PipelineLane::ALL`], and then that of the answers on a duplex connection.
+    pub(super) fn all() -> [Self; 4] {
+        [Way::MsgApp, Way::Message, Way::Message, Way::Answers]
+            .map(|usual| Self { last: Mutex::new(usual), is_changed: AtomicBool::new(false) })
+    }
+
+    pub(super) fn last_way(&self) -> MutexGuard<'_, Way> {
+        self.last.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Makes the next message look at all its ways, and at whether the peer is cut or rests.
+    pub(super) fn reconsider(&self) {
+        // Without the lock, a message that has not seen the cause could clear the flag afterwards.
+        let _last = self.last_way();
+        self.is_changed.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Peer {
+    /// Queues a message. If it takes its usual way, that queue stays locked in `held`, for the next message.
+    #[inline]
+    pub(crate) fn send<'a, M: RaftMessage>(
+        &'a self,
+        held: &mut Option<Locked<'a>>,
+        message: &M,
+        class: MessageClass,
+        sending: Sending,
+    ) -> Result<(), SendError> {
+        if sending.group != GroupId(0) && !self.has_groups {
+            return Err(SendError::NoGroups);
+        }
+        #[cfg(feature = "etcd-2")]
+        if class == MessageClass::AppendResponse {
+            self.answered_in(message.head().term);
+        }
+        let is_unusual = match class {
+            MessageClass::Snapshot => true,
+            MessageClass::Proposal if payload_bytes(message) >= self.large_bytes => {
+                *held = None;
+                let sent = self.send_otherwise(message, class, sending);
+                // The next heartbeat checks whether the proposal still fills the stream.
+                self.route(MessageClass::Heartbeat).reconsider();
+                return sent;
+            }
+            MessageClass::Other if !is_peer_message(message.head().message_type) => {
+                return Err(SendError::MessageType(message.head().message_type));
+            }
+            _ => self.route(class).is_changed.load(Ordering::Relaxed),
+        };
+        if !is_unusual {
+            let queue = self.queue_of(self.usual_way(class), class);
+            match queue.lock_in(held).push(message, class, sending, None) {
+                Err(SendError::NoStream) => {}
+                result => return result,
+            }
+        }
+        *held = None;
+        self.send_otherwise(message, class, sending)
+    }
+
+    #[inline(never)]
+    fn send_otherwise<M: RaftMessage>(
+        &self,
+        message: &M,
+        class: MessageClass,
+        sending: Sending,
+    ) -> Result<(), SendError> {
+        let (route, usual) = (self.route(class), self.usual_way(class));
+        let mut last = route.last_way();
+        if self.is_cut() {
+            return Ok(());
+        }
+        if class == MessageClass::Snapshot {
+            return Err(SendError::WrongMethod);
+        }
+        if !self.mark_used() && !self.is_closed() {
+            return Err(SendError::NoStream);
+        }
+        let [_, bulk] = self.queue(StreamKind::Message).lane_levels();
+        let ways = ways(class, self.is_duplex, bulk.bytes >= self.large_bytes);
+        let overtakes = ways[0] != usual;
+        let queue = |way| self.queue_of(way, class);
+        for &way in ways.iter().filter(|way| queue(**way).is_open()) {
+            if (*last, way) == (Way::Pipeline, Way::Message) && usual != Way::Answers {
+                self.move_lane::<M>(PipelineLane::of(class), &last);
+            }
+            let earlier =
+                if way == *last || overtakes { None } else { self.after(queue(*last), class) };
+            // The end of a burst does not wake the pipeline.
+            let wakes = sending.wakes || way == Way::Pipeline;
+            let sending = Sending { wakes, is_deferred: false, ..sending };
+            let pushed = queue(way).lock().push(message, class, sending, earlier);
+            match pushed {
+                Err(SendError::NoStream) => {}
+                Err(error) => return Err(error),
+                Ok(()) => {
+                    *last = way;
+                    route.is_changed.store(way != usual, Ordering::Relaxed);
+                    return Ok(());
+                }
+            }
+        }
+        Err(if self.is_closed() { SendError::Stopped } else { SendError::NoStream })
+    }
+
+    #[inline]
+    const fn usual_way(&self, class: MessageClass) -> Way {
+        ways(class, self.is_duplex, false)[0]
+    }
+
+    #[inline]
+    fn queue_of(&self, way: Way, class: MessageClass) -> &SendQueue {
+        match way {
+            Way::MsgApp => self.queue(StreamKind::MsgApp),
+            Way::Message => self.queue(StreamKind::Message),
+            Way::Answers => &self.answers,
+            Way::Pipeline => self.pipeline(PipelineLane::of(class)),
+        }
+    }
+
+    #[inline]
+    fn route(&self, class: MessageClass) -> &Route {
+        let [lanes @ .., answers] = &self.routes;
+        match self.usual_way(class) {
+            Way::Answers => answers,
+            _ => &lanes[PipelineLane::of(class) as usize],
+        }
+    }
+}
