@@ -167,9 +167,9 @@ fn sizes_of(whole: impl Iterator<Item = usize> + Send + 'static) -> Sizes {
     Box::new(whole)
 }
 
-/// Whether a member sends messages of this type to others.
+/// Whether a member sends messages of this type to others. The last two are those of `send_own`.
 fn is_peer_type(message: &Message) -> bool {
-    matches!(message.message_type.0, 2..=9 | 13..=18)
+    matches!(message.message_type.0, 2..=9 | 13..=18 | 126 | 127)
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
