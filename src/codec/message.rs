@@ -93,7 +93,7 @@ pub(crate) use super::whole_message::encode_bare;
 /// After an error, close the connection.
 /// [`msgappv2::Decoder`](crate::codec::msgappv2::Decoder) has the whole contract, and an example.
 pub struct Decoder<M: RaftMessage> {
-    config: CodecConfig,
+    pub(super) config: CodecConfig,
     messages: PhantomData<fn() -> M>,
     pub(super) progress: Progress,
 }

@@ -72,6 +72,7 @@ mod host;
 mod inbox;
 mod input;
 mod message;
+mod mutex;
 mod network;
 mod old_network;
 mod peers;

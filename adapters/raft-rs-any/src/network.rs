@@ -1,10 +1,11 @@
 //! The network of one replica: how it starts, finds the other replicas, and sends.
 
 use crate::inbox::Inbox;
+use crate::mutex::lock;
 use crate::old_network::OldNetwork;
 use crate::repeats::Repeats;
 use crate::replicas::Replicas;
-use crate::sender::{replaces, send_to};
+use crate::sender::{replaces, send_snapshot, send_to};
 use crate::{Drives, Input, RaftCrate, WireMessage, peers};
 use raftwire::raftpb::{MessageType, RaftMessage};
 use raftwire::transport::{
@@ -12,7 +13,7 @@ use raftwire::transport::{
     TransportError,
 };
 use raftwire::{GroupId, MemberId};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::{fmt, io};
 use tokio::runtime::Handle;
 
@@ -84,7 +85,7 @@ impl<R: RaftCrate> Network<R> {
     #[must_use]
     pub fn with_old(self, send: impl FnMut(R::Message) + Send + 'static) -> Self {
         let send = Mutex::new(send);
-        let send = move |message| send.lock().unwrap_or_else(PoisonError::into_inner)(message);
+        let send = move |message| lock(&send)(message);
         self.transport.detect_old_peers();
         Self { old: Some(Arc::new(OldNetwork::new(send))), ..self }
     }
@@ -241,13 +242,10 @@ impl<R: RaftCrate> Network<R> {
         message: &WireMessage,
         body: SnapshotBody,
     ) -> Result<SentSnapshot, SendError> {
-        let sent = self.transport.send_snapshot_in(self.inbox.group, host, message, body);
-        let sent = sent.inspect_err(|_| self.inbox.report_unsent(&message.head()))?;
         // The transport's event names only the host, which may have another replica by then.
-        let (inbox, replica, same) = (self.inbox.clone(), message.head().to.0, sent.clone());
-        self.runtime
-            .spawn(async move { inbox.report_snapshot(replica, same.outcome().await.is_ok()) });
-        Ok(sent)
+        let (inbox, replica) = (self.inbox.clone(), message.head().to.0);
+        let report = move |has_arrived| inbox.report_snapshot(replica, has_arrived);
+        send_snapshot(&self.transport, &self.runtime, self.inbox.group, host, message, body, report)
     }
 }
 

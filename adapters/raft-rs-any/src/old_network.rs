@@ -4,6 +4,7 @@
 //! request for a vote would be lost, and the election would take another timeout.
 
 use crate::message::Fields;
+use crate::mutex::lock;
 use crate::{Network, RaftCrate, WireMessage};
 use raftwire::MemberId;
 use raftwire::raftpb::{Head, MessageType, RaftMessage};
@@ -11,7 +12,7 @@ use raftwire::transport::SnapshotBody;
 use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -63,7 +64,7 @@ impl<R: RaftCrate> OldNetwork<R> {
         let is_known = is_old == Some(false) || network.transport().adopt_remote(host).is_ok();
         let is_dialing = is_known && is_old.is_none();
         self.depose_old_leader(head, is_old == Some(true));
-        let mut waiting = self.waiting();
+        let mut waiting = lock(&self.waiting);
         let has_task = waiting.contains_key(&host);
         // A proposal must not wait, because its client may give up. If nothing is known about the leader, this node has heard
         // it on the old network.
@@ -100,7 +101,7 @@ impl<R: RaftCrate> OldNetwork<R> {
     /// The old leader may hear from the candidate seconds later than this node does. By default, raft-rs does not answer
     /// the old leader, so that leader keeps accepting writes that it cannot commit. With `check_quorum`, raft-rs sends the same message.
     fn depose_old_leader(&self, sent: Head, is_old: bool) {
-        let old_answer = || self.old_answer.lock().unwrap_or_else(PoisonError::into_inner);
+        let old_answer = || lock(&self.old_answer);
         let answer = match sent.message_type {
             MessageType::HEARTBEAT_RESP => return *old_answer() = is_old.then_some(sent),
             MessageType::VOTE_RESP => old_answer().take_if(|it| it.term < sent.term),
@@ -134,17 +135,13 @@ impl<R: RaftCrate> OldNetwork<R> {
 
     /// Keeps the entry until it is found empty, so that no new message overtakes those that are being sent.
     fn take_waiting(&self, host: MemberId) -> Option<Vec<WireMessage>> {
-        let mut waiting = self.waiting();
+        let mut waiting = lock(&self.waiting);
         let messages = take(waiting.get_mut(&host)?).messages;
         if messages.is_empty() {
             waiting.remove(&host);
             return None;
         }
         Some(messages)
-    }
-
-    fn waiting(&self) -> MutexGuard<'_, BTreeMap<MemberId, Waiting>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -15,13 +15,14 @@
 //! append has its entries again. So no timer has to guess whether an append is lost or only slow.
 
 use crate::message::{WireEntry, WireMessage};
+use crate::mutex::lock;
 use raftwire::raftpb::{Head, MessageType, RaftMessage};
 use raftwire::transport::internal::{AppendWay, Outlet, PeerLifetime, Sending};
 use raftwire::transport::{QueueLevel, SendError};
 use raftwire::{GroupId, MemberId};
 use rustc_hash::FxHashMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// A repeat with fewer bytes costs little more than a check, and replaces a lost append sooner.
 const REPEAT_BYTES_MIN: usize = 256;
@@ -124,10 +125,6 @@ fn raise(flag: &AtomicBool) {
     if !flag.load(Relaxed) {
         flag.store(true, Relaxed);
     }
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Queued {

@@ -1,12 +1,14 @@
 //! Passes the messages for one host to the transport. `Network` and `Host` both send in this way.
 
 use crate::WireMessage;
-use crate::repeats::{Repeats, lock};
+use crate::mutex::lock;
+use crate::repeats::Repeats;
 use raftwire::raftpb::{Head, MessageType, RaftMessage};
 use raftwire::transport::internal::Sending;
-use raftwire::transport::{Burst, MessageClass, SendError};
+use raftwire::transport::{Burst, MessageClass, SendError, SentSnapshot, SnapshotBody, Transport};
 use raftwire::{GroupId, MemberId};
 use std::cell::OnceCell;
+use tokio::runtime::Handle;
 
 /// A message that the transport has not queued.
 pub(crate) struct Refusal {
@@ -31,7 +33,7 @@ pub(crate) fn send_to(
         let (queued, mut locked) = (OnceCell::new(), None);
         for (group, message) in &mut messages {
             let class = MessageClass::of(message.head().message_type);
-            let mut sending = Sending { wakes: false, ..Sending::of(group) };
+            let mut sending = Sending::in_burst(group);
             let sent = if class == MessageClass::Append {
                 let locked = locked.get_or_insert_with(|| {
                     // This lock comes before that of any queue.
@@ -62,6 +64,24 @@ pub(crate) fn send_to(
         let _ = burst.transport().adopt_remote(host);
     }
     refusals
+}
+
+/// Sends a snapshot, and calls `report` once with whether it has arrived. A refused snapshot is reported at once.
+pub(crate) fn send_snapshot(
+    transport: &Transport<WireMessage>,
+    runtime: &Handle,
+    group: GroupId,
+    host: MemberId,
+    message: &WireMessage,
+    body: SnapshotBody,
+    report: impl FnOnce(bool) + Send + 'static,
+) -> Result<SentSnapshot, SendError> {
+    let sent = transport.send_snapshot_in(group, host, message, body);
+    match sent.clone() {
+        Ok(sent) => drop(runtime.spawn(async move { report(sent.outcome().await.is_ok()) })),
+        Err(_) => report(false),
+    }
+    sent
 }
 
 /// Whether both messages are successful append responses between the same nodes, and `later` makes `earlier` redundant.

@@ -31,7 +31,6 @@ pub struct Decoder<M: RaftMessage> {
     /// The kind of the frame whose prefix was read, until the frame is complete.
     within: Option<FrameKind>,
     group: GroupId,
-    may_drop_fields: bool,
     progress: Progress,
 }
 
@@ -43,7 +42,6 @@ impl<M: RaftMessage> Decoder<M> {
     pub fn new(config: CodecConfig) -> Self {
         let config = inner_config(config);
         Self {
-            may_drop_fields: config.may_drop_fields,
             appends: msgappv2::Decoder::new(config.clone()),
             messages: message::Decoder::new(config),
             within: None,
@@ -78,9 +76,9 @@ impl<M: RaftMessage> Decoder<M> {
                 // After a failed check, `decode_any` reads the frame again, and returns the error.
                 while batch.len() < len_max
                     && let Some((group, head)) = short::read(&mut reader)
-                    && short::check::<M>(head, self.may_drop_fields, 0).is_ok()
+                    && let Ok(message) = short::message(head, &self.messages.config, 0)
                 {
-                    batch.push((group, Parts::plain(head, Vec::new(), None)));
+                    batch.push((group, message));
                     len = reader.span().start;
                 }
                 self.skip(len, input, slicer);
@@ -110,11 +108,15 @@ impl<M: RaftMessage> Decoder<M> {
         if self.within.is_none() {
             let mut reader = Reader::new(input);
             if let Some((group, head)) = short::read(&mut reader) {
-                short::check::<M>(head, self.may_drop_fields, self.progress.offset)?;
+                let message = short::message(head, &self.messages.config, self.progress.offset)?;
                 self.group = group;
                 self.skip(reader.span().start, input, slicer);
-                let (kind, message) = (FrameKind::Message, Parts::plain(head, Vec::new(), None));
-                return Ok(Some(self.progress.frame(kind, message, Deviations::default(), 1)));
+                return Ok(Some(self.progress.frame(
+                    FrameKind::Message,
+                    message,
+                    Deviations::default(),
+                    1,
+                )));
             }
             self.within = self.read_prefix(input, slicer)?;
         }

@@ -4,6 +4,8 @@
 
 use super::SHORT;
 use crate::buf::Reader;
+use crate::codec::CodecConfig;
+use crate::codec::whole_message::check_kept;
 use crate::error::{DecodeError, DecodeErrorKind};
 use crate::raftpb::{Head, MessageType, Outline, Parts, RaftMessage};
 use crate::{GroupId, MemberId};
@@ -51,23 +53,18 @@ pub(super) fn read(input: &mut Reader<'_>) -> Option<(GroupId, Head)> {
     Some((group, head))
 }
 
-/// Checks that the receiver's type can hold the message of the short frame at `offset`.
-#[inline]
-pub(super) fn check<M: RaftMessage>(
+/// Builds the message of the short frame at `offset`. Fails if the receiver's message type cannot hold it.
+#[inline(always)]
+pub(super) fn message<M: RaftMessage>(
     head: Head,
-    may_drop_fields: bool,
+    config: &CodecConfig,
     offset: u64,
-) -> Result<(), DecodeError> {
+) -> Result<M, DecodeError> {
     if !M::knows_message_type(head.message_type) {
         let kind = DecodeErrorKind::MessageType(head.message_type);
         return Err(DecodeError::new(kind, "frame.kind", offset));
     }
-    if M::KEEPS_ETCD_FIELDS || may_drop_fields {
-        return Ok(());
-    }
-    let outline = Outline { head, entry_count: 0, context_len: 0 };
-    match outline.lost_by(&Parts::<M>::plain(head, Vec::new(), None)) {
-        Some(field) => Err(DecodeError::new(DecodeErrorKind::NoField, field, offset)),
-        None => Ok(()),
-    }
+    let message = Parts::plain(head, Vec::new(), None);
+    check_kept(&message, &Outline { head, entry_count: 0, context_len: 0 }, config, offset)?;
+    Ok(message)
 }

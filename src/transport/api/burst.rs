@@ -22,7 +22,7 @@ impl<M: RaftMessage> Burst<'_, M> {
     /// The message was not queued.
     #[inline]
     pub fn send_in(&self, group: GroupId, peer: MemberId, message: &M) -> Result<(), SendError> {
-        self.transport.peers.send(peer, message, Sending { wakes: false, ..Sending::of(group) })
+        self.transport.peers.send(peer, message, Sending::in_burst(group))
     }
 
     /// Does what [`send_in`](Self::send_in) does for each message, with one look-up of the peer.
@@ -40,8 +40,7 @@ impl<M: RaftMessage> Burst<'_, M> {
     ) -> Result<(), Vec<(usize, SendError)>> {
         let refused = self.with_outlet(peer, |outlet| {
             let refusal = |(at, (group, message)): (usize, &(GroupId, M))| {
-                let error =
-                    outlet.send(message, Sending { wakes: false, ..Sending::of(*group) }).err()?;
+                let error = outlet.send(message, Sending::in_burst(*group)).err()?;
                 outlet.count_refusal(MessageClass::of(message.head().message_type), error);
                 Some((at, error))
             };

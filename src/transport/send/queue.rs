@@ -165,6 +165,12 @@ impl Sending {
     pub const fn of(group: GroupId) -> Self {
         Self { group, wakes: true, is_deferred: false, ignores_limits: false }
     }
+
+    /// Returns the way to queue a message of `group` in a burst, which wakes the writer at its end.
+    #[must_use]
+    pub const fn in_burst(group: GroupId) -> Self {
+        Self { wakes: false, ..Self::of(group) }
+    }
 }
 
 /// When the connection of a closed stream ends.

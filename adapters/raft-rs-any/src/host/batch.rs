@@ -1,12 +1,13 @@
 //! What a [`Host`](crate::Host) passes to the application, and the limit on how much of it may wait there.
 
+use crate::mutex::lock;
 use crate::{Input, RaftCrate, Received, WireMessage};
 use raftwire::{GroupId, MemberId};
 use std::collections::VecDeque;
 use std::fmt;
 use std::marker::PhantomData;
 use std::mem::take;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
 /// The transport stops reading while the batches that the application holds have this many bytes, without their payloads.
@@ -48,7 +49,7 @@ pub struct Batch<R: RaftCrate> {
 
 impl<R: RaftCrate> Batch<R> {
     pub(super) fn of_messages(host: MemberId, messages: List, lender: &Arc<Lender>) -> Self {
-        lender.state().bytes += bytes(messages.capacity());
+        lock(&lender.0).bytes += bytes(messages.capacity());
         Self { host, messages: messages.into(), report: None, lender: Some(lender.clone()) }
     }
 
@@ -110,16 +111,12 @@ struct Lent {
 }
 
 impl Lender {
-    fn state(&self) -> MutexGuard<'_, Lent> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn empty_list(&self) -> List {
-        self.state().spare.pop().unwrap_or_default()
+        lock(&self.0).spare.pop().unwrap_or_default()
     }
 
     pub(super) fn poll_ready(&self, cx: &Context<'_>) -> Poll<()> {
-        let mut lent = self.state();
+        let mut lent = lock(&self.0);
         if lent.bytes < LENT_BYTES_MAX {
             return Poll::Ready(());
         }
@@ -134,7 +131,7 @@ impl Lender {
     }
 
     fn take_back(&self, list: List) {
-        let mut lent = self.state();
+        let mut lent = lock(&self.0);
         lent.bytes -= bytes(list.capacity());
         if lent.spare.len() < SPARE_LISTS_MAX {
             lent.spare.push(list);

@@ -2,6 +2,7 @@
 
 use super::batch::{Arrival, Batch, Lender};
 use crate::inbox::refuse_body;
+use crate::mutex::lock;
 use crate::repeats::Repeats;
 use crate::sender::Refusal;
 use crate::{Input, RaftCrate, WireMessage};
@@ -10,7 +11,7 @@ use raftwire::transport::{Event, MessageClass, MessageHandler, SendError, Snapsh
 use raftwire::{GroupId, MemberId};
 use rustc_hash::FxHashSet;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 /// How many unreachable hosts are remembered. Hosts leave without notice. Forgetting one costs another report.
@@ -42,7 +43,7 @@ impl<R: RaftCrate> Inbox<R> {
             !message.lacks_entry()
         });
         if has_answer {
-            self.unreachable().remove(&host);
+            lock(&self.unreachable).remove(&host);
         }
         (self.deliver)(Arrival::Batch(Batch::of_messages(host, messages, &self.lender)));
     }
@@ -78,7 +79,7 @@ impl<R: RaftCrate> Inbox<R> {
     }
 
     fn report_unreachable(&self, host: MemberId) {
-        let mut unreachable = self.unreachable();
+        let mut unreachable = lock(&self.unreachable);
         if unreachable.len() > UNREACHABLE_MAX {
             unreachable.clear();
         }
@@ -87,10 +88,6 @@ impl<R: RaftCrate> Inbox<R> {
         if is_new {
             (self.deliver)(Arrival::Unreachable(host));
         }
-    }
-
-    fn unreachable(&self) -> MutexGuard<'_, FxHashSet<MemberId>> {
-        self.unreachable.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

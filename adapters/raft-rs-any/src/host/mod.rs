@@ -9,7 +9,7 @@ mod outbox;
 pub use batch::{Arrival, Batch};
 pub use outbox::Outbox;
 
-use crate::{RaftCrate, WireMessage, peers};
+use crate::{RaftCrate, WireMessage, peers, sender};
 use inbox::Inbox;
 use outbox::Lists;
 use raftwire::raftpb::RaftMessage;
@@ -139,14 +139,7 @@ impl<R: RaftCrate> Shared<R> {
         let (message, inbox) = (R::to_wire(message), self.inbox.clone());
         let replica = message.head().to.0;
         let report = move |has_arrived| inbox.report_snapshot(group, host, replica, has_arrived);
-        let sent = self.transport.send_snapshot_in(group, host, &message, body);
-        match sent.clone() {
-            Ok(sent) => {
-                drop(self.runtime.spawn(async move { report(sent.outcome().await.is_ok()) }))
-            }
-            Err(_) => report(false),
-        }
-        sent
+        sender::send_snapshot(&self.transport, &self.runtime, group, host, &message, body, report)
     }
 }
 
