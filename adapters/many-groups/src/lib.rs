@@ -73,7 +73,7 @@ impl Groups {
         }
     }
 
-    /// Lets each node that has something to do save, send and apply.
+    /// Handles the `Ready` of each node that has work: saves its entries, sends its messages, and applies its commits.
     ///
     /// # Errors
     ///

@@ -191,7 +191,8 @@ impl<R: RaftCrate> Network<R> {
         self.post_snapshot(host, &R::to_wire(message), body)
     }
 
-    /// Without a `burst`, each node gets one of its own. So the first node can start while the next one's messages are encoded.
+    /// Sends the messages of a `Ready`. If `burst` is `None`, each receiver gets its own burst, so that its messages
+    /// leave while those for the next receiver are encoded.
     fn send_all(
         &self,
         burst: Option<&Burst<'_, WireMessage>>,
@@ -222,7 +223,7 @@ impl<R: RaftCrate> Network<R> {
         }
     }
 
-    /// Sends messages that are no snapshots. With `may_wait`, the appends among them may be deferred.
+    /// Sends messages, which must not be snapshots. If `may_wait` is true, the transport may delay the appends.
     pub(crate) fn send_wire(
         &self,
         burst: &Burst<'_, WireMessage>,

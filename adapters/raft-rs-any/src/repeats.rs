@@ -30,7 +30,8 @@ const REPEAT_BYTES_MIN: usize = 256;
 /// The checks for the same entries become rarer, down to one for this many repeats.
 const REPEATS_PER_CHECK_MAX: u32 = 16;
 
-/// After this many repeats without a message from the follower, the whole append is sent. Its answers seem to take another way.
+/// After this many repeats without a message from the follower, the whole append is sent again.
+/// The follower's answers probably bypass raftwire.
 const UNHEARD_REPEATS_MAX: u32 = 16;
 
 /// How many replicas of one peer are remembered. Groups end without notice. Forgetting a replica costs at most a copy.
@@ -48,7 +49,7 @@ pub(crate) struct Repeats {
     hosts: Mutex<FxHashMap<MemberId, (PeerLifetime, SharedQueued)>>,
     /// Whether a heartbeat was sent. Heartbeats cause raft-rs's repeats, so all appends before the first one are sent unchanged.
     are_expected: AtomicBool,
-    /// Whether any message has reached the adapter. An application with a handler of its own may pass none on.
+    /// Whether any message has reached the adapter. An application with its own handler may never pass messages to it.
     hears: AtomicBool,
 }
 
@@ -158,7 +159,7 @@ impl Queued {
             self.restart(way, outlet);
         }
         let (head, entries) = (append.head(), append.entries());
-        // If the adapter hears nothing, it cannot see a rejection either.
+        // If no message reaches the adapter, treat the follower as silent. Its rejections would not arrive here.
         let received =
             |outlet: &Outlet<'_>| if all.hears.load(Relaxed) { outlet.received() } else { 0 };
         let run = self.runs.entry((sending.group, head.to)).or_default();
@@ -176,7 +177,7 @@ impl Queued {
         let continues = run.offer(&head, end);
         let check = || append.without_first(entries.len());
         if head.index > run.last {
-            // An earlier append did not fit. Its check is queued, so this one may fail.
+            // An earlier append did not fit. A check for it is already queued, so it does no harm if this check is refused.
             run.rejected_min = end.saturating_add(1);
             let _ = outlet.send(&check(), sending);
             return Ok(());
@@ -239,9 +240,10 @@ impl Run {
         continues
     }
 
-    /// Counts a repeat, and returns whether the host's answers seem to bypass the adapter, on an old network.
+    /// Counts a repeat. Returns true if no message has come from the host during many repeats.
     ///
-    /// The adapter then cannot see the rejection of a check. `messages` is the number of all messages from the host.
+    /// The host then probably answers on the application's old network, where the adapter cannot see a rejection.
+    /// `messages` is the total number of messages received from the host.
     fn is_unheard(&mut self, messages: u64) -> bool {
         let (before, repeats) = self.heard;
         self.heard = (messages, if messages == before { repeats.wrapping_add(1) } else { 1 });

@@ -17,9 +17,9 @@ pub(crate) struct Refusal {
     pub(crate) error: SendError,
 }
 
-/// Sends messages, but no snapshots. With `may_wait`, the appends among them may be deferred.
+/// Sends messages, which must not be snapshots. If `may_wait` is true, the transport may delay the appends.
 ///
-/// The transport's queue is locked while `messages` runs. So the caller reports the refusals afterwards.
+/// Returns the refused messages. They cannot be reported earlier, because the application must not run under a queue's lock.
 #[inline]
 pub(crate) fn send_to(
     burst: &Burst<'_, WireMessage>,
@@ -36,7 +36,7 @@ pub(crate) fn send_to(
             let mut sending = Sending::in_burst(group);
             let sent = if class == MessageClass::Append {
                 let locked = locked.get_or_insert_with(|| {
-                    // This lock comes before that of any queue.
+                    // To avoid a deadlock, take this lock only while no queue is locked.
                     outlet.unlock();
                     lock(queued.get_or_init(|| repeats.of(host, outlet)))
                 });
@@ -60,7 +60,7 @@ pub(crate) fn send_to(
     let error = SendError::UnknownPeer;
     refusals.extend(messages.map(|(group, it)| Refusal { group, head: it.head(), error }));
     if has_leader_there {
-        // raft-rs has accepted this leader. A new node may know it only from its requests, and so has no streams.
+        // raft-rs has accepted this host as its leader. A new node may not have added it as a peer yet, so open streams to it.
         let _ = burst.transport().adopt_remote(host);
     }
     refusals

@@ -134,7 +134,7 @@ pub struct Connect {
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Load {
-    /// How many values are on their way at a time. With 0, many groups only send heartbeats.
+    /// How many values are on their way at a time. With 0, the groups of `ManyGroups` are idle, and send only heartbeats.
     pub window: usize,
     pub bytes: u32,
     pub time: Duration,

@@ -73,7 +73,7 @@ impl<M: RaftMessage> Decoder<M> {
         loop {
             if self.within.is_none() && self.progress.failed.is_none() {
                 let (mut reader, mut len) = (Reader::new(input), 0);
-                // After a failed check, `decode_any` reads the frame again, and returns the error.
+                // If a frame is invalid, this loop stops before it. `decode_any` then reads it again, and returns the error.
                 while batch.len() < len_max
                     && let Some((group, head)) = short::read(&mut reader)
                     && let Ok(message) = short::message(head, &self.messages.config, 0)
@@ -159,7 +159,7 @@ impl<M: RaftMessage> Decoder<M> {
             LINK_HEARTBEAT => (FrameKind::LinkHeartbeat, &[]),
             APP_ENTRIES => (FrameKind::AppEntries, &["group", "from", "to", "term", "index"]),
             MESSAGE => (FrameKind::Message, &["group"]),
-            // A whole short frame never gets here. So one of its varints is incomplete or malformed.
+            // `decode_frame` handles valid short frames. So this one has an incomplete or malformed varint.
             _ if short::is_short(kind) => (FrameKind::Message, &short::FIELDS),
             _ => return Err(unknown(kind, offset)),
         };

@@ -1,6 +1,6 @@
 //! Writes and reads short frames. A short frame has a message that consists of numbers only, such as a heartbeat.
 //!
-//! `mod.rs` draws the frame.
+//! `mod.rs` shows the layout.
 
 use super::SHORT;
 use crate::buf::Reader;
@@ -13,13 +13,13 @@ use crate::{GroupId, MemberId};
 /// The names of the varints, for errors.
 pub(super) const FIELDS: [&str; 7] = ["group", "from", "to", "term", "logTerm", "index", "commit"];
 
-/// Whether a frame with this first byte is a short one. A `MsgSnap` has none, because a raft expects a snapshot in it.
+/// Whether a frame with this first byte is a short one. A `MsgSnap` never gets a short frame, because it must carry a snapshot.
 #[inline]
 pub(super) fn is_short(kind: u8) -> bool {
     kind.checked_sub(SHORT).is_some_and(|number| MessageType(number.into()) != MessageType::SNAP)
 }
 
-/// Returns the first byte and the varints of a message's short frame, if that frame has all its fields.
+/// Returns the first byte and the varints of a message's short frame. Returns `None` if the frame would lose a field.
 #[inline]
 pub(super) fn frame<M: RaftMessage>(group: GroupId, message: &M) -> Option<(u8, [u64; 7])> {
     let Head { message_type, to, from, term, log_term, index, commit, reject, reject_hint, vote } =

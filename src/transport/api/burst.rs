@@ -27,8 +27,8 @@ impl<M: RaftMessage> Burst<'_, M> {
 
     /// Does what [`send_in`](Self::send_in) does for each message, with one look-up of the peer.
     ///
-    /// Neighbours of the same [class](crate::transport::MessageClass) also share a lock. The writer waits for that lock, so
-    /// pass a few hundred messages at a time.
+    /// Consecutive messages of the same [class](crate::transport::MessageClass) are queued under one lock. The writer task
+    /// waits for that lock, so pass at most a few hundred messages at a time.
     ///
     /// # Errors
     ///

@@ -1,7 +1,8 @@
 //! Another member of the cluster, with its queues and counters.
 //!
 //! `contact` has all that this member believes about it, and `watch.rs` lets tasks wait for a change of that.
-//! `peers.rs` has the set of all peers, and `ways.rs` chooses the way of each message. The queues and their writers are in `send`.
+//! `peers.rs` has the set of all peers. `ways.rs` chooses the connection for each message.
+//! The module `send` has the queues and their writers.
 
 mod backlog;
 mod changes;

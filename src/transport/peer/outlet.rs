@@ -8,14 +8,14 @@ use crate::transport::{MessageClass, QueueLevel, SendError, StreamKind};
 use std::fmt;
 use std::sync::{Arc, Weak};
 
-/// The queues to one peer. It holds at most one of their locks, so two outlets cannot block each other for ever.
+/// Gives a sender access to the queues of one peer. An outlet locks at most one queue at a time, so outlets cannot deadlock.
 pub struct Outlet<'a> {
     peers: &'a Peers,
     peer: &'a Arc<Peer>,
     held: Option<Locked<'a>>,
 }
 
-/// The connection that carries the appends to a peer, with its number. What was queued for another one may be lost.
+/// The connection that carries the appends to a peer, with its number. Appends queued for an earlier connection may be lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(clippy::exhaustive_enums, reason = "only the adapters see it")]
 pub enum AppendWay {
@@ -25,7 +25,7 @@ pub enum AppendWay {
     Pipeline(u64),
 }
 
-/// The time from adding a peer until it is forgotten. The next peer with its id counts its connections from 1 again.
+/// Identifies one instance of a peer. If the peer is forgotten and added again, its connection numbers restart at 1.
 #[derive(Debug)]
 pub struct PeerLifetime(Weak<Peer>);
 
@@ -70,13 +70,13 @@ impl<'a> Outlet<'a> {
         self.peer.drops.refused(self.peer.id, class, error);
     }
 
-    /// Frees the lock that the last message has taken.
+    /// Unlocks the queue that the last `send` has locked.
     #[inline]
     pub fn unlock(&mut self) {
         self.held = None;
     }
 
-    /// Returns what tells this peer from an earlier or later one with the same id.
+    /// Returns a handle that distinguishes this peer from an earlier or later peer with the same id.
     #[must_use]
     pub fn lifetime(&self) -> PeerLifetime {
         PeerLifetime(Arc::downgrade(self.peer))
@@ -100,7 +100,7 @@ impl<'a> Outlet<'a> {
         stream.or_else(|| posts.connection().map(AppendWay::Pipeline))
     }
 
-    /// Drops the appends that wait to be posted, if `is_too_much` says so. They count as lost.
+    /// Drops the appends that wait to be posted, if `is_too_much` returns true for their queue. They count as lost.
     pub fn drop_posted_appends(&mut self, is_too_much: impl FnOnce(QueueLevel) -> bool) {
         self.unlock();
         let posts = self.peer.pipeline(PipelineLane::Append);

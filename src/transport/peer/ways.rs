@@ -1,9 +1,11 @@
-//! Chooses the way of each message to a peer. [`ways`] is the table.
+//! Chooses the connection for each message to a peer. [`ways`] lists the choices for each message class.
 //!
 //! Source: etcd 3.7.4, `rafthttp/peer.go:337-349` (`pick`).
-//! Three things differ. Appends do not take the `message` stream, where they would delay heartbeats.
-//! Heartbeats leave that stream while it has a large proposal. And if messages change to another way, the first one
-//! waits there until earlier ones have left.
+//! raftwire differs from etcd in three points:
+//!
+//! - Appends avoid the `message` stream, because they would delay its heartbeats.
+//! - While that stream carries a large proposal, heartbeats use the pipeline.
+//! - When messages switch to another connection, the first of them waits until the earlier messages are written.
 
 use super::Peer;
 use crate::GroupId;
@@ -14,7 +16,7 @@ use crate::transport::{MessageClass, SendError, StreamKind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// A way to a peer.
+/// A connection that can carry messages to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Way {
     MsgApp,
@@ -24,7 +26,7 @@ pub(super) enum Way {
     Pipeline,
 }
 
-/// Returns the ways of a class. A message takes the first one that is open, so the first one is the usual way.
+/// Returns the connections for a message class, best first. A message takes the first connection that is open.
 ///
 /// Only a peer without an address lacks the pipeline.
 #[inline]
@@ -37,7 +39,7 @@ const fn ways(class: MessageClass, is_duplex: bool, has_large_proposal: bool) ->
     }
 }
 
-/// The way that the messages of some classes have taken last. These classes keep their order among each other.
+/// Remembers the last connection of some message classes, so that their messages stay in order when it changes.
 #[derive(Debug)]
 pub(super) struct Route {
     last: Mutex<Way>,
@@ -56,16 +58,16 @@ impl Route {
         self.last.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Makes the next message look at all its ways, and at whether the peer is cut or rests.
+    /// Forces the next message onto the slow path, which checks all connections, and whether the peer is cut off or resting.
     pub(super) fn reconsider(&self) {
-        // Without the lock, a message that has not seen the cause could clear the flag afterwards.
+        // Take the lock. Otherwise a sender that is already on the slow path could clear the flag again.
         let _last = self.last_way();
         self.is_changed.store(true, Ordering::Relaxed);
     }
 }
 
 impl Peer {
-    /// Queues a message. If it takes its usual way, that queue stays locked in `held`, for the next message.
+    /// Queues a message. On the usual connection, `held` keeps the queue's lock, so that the next message can reuse it.
     #[inline]
     pub(crate) fn send<'a, M: RaftMessage>(
         &'a self,

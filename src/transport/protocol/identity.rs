@@ -102,7 +102,7 @@ impl Identity {
         if self.has_groups { StreamCodec::Groups(kind) } else { kind.into() }
     }
 
-    /// Returns the headers that describe this process to another one of raftwire.
+    /// Returns the headers that tell a peer the id of this process, and which frames it reads.
     pub(crate) fn process_headers(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let process = self.process_text.as_deref().map(|text| (PROCESS, text));
         process.into_iter().chain(self.has_groups.then_some((FRAMES, SHORT_FRAMES)))

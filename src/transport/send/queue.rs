@@ -68,7 +68,7 @@ pub(crate) struct SendQueue {
     /// How many unused batches the queue keeps at most. Usually the heartbeat ticks free them.
     spare_max: usize,
     limits: QueueLimits,
-    /// With groups: this many bytes at the start of the urgent lane count for no group's share.
+    /// With groups: the urgent lane counts messages by group only when it holds more bytes than this.
     unshared_bytes: usize,
     /// The number of the attached connection, or 0. Readers do not need the lock.
     attached: AtomicU64,

@@ -1,7 +1,8 @@
 //! Counts what each group has in a send queue, so that no group takes it all.
 //!
-//! A short queue starves nobody, so its first bytes count for no group. The usual message then needs no look-up.
-//! A group is known here only while it has messages that count.
+//! No group can starve another while the queue is short. So the first bytes of a queue are not counted, which saves a
+//! hash look-up for most messages.
+//! The map has a group only while the queue has counted messages of that group.
 //!
 //! `queue/locked.rs` asks for the shares, and chooses the lanes.
 
@@ -10,7 +11,7 @@ use crate::transport::{QueueLevel, QueueLimits};
 use rustc_hash::FxHashMap;
 use std::collections::hash_map::Entry;
 
-/// Returns how many bytes at the start of a lane count for no group. By default that is 128 KiB, or about 14,000 heartbeats.
+/// Returns how many bytes a lane may hold before its messages are counted by group. By default that is 128 KiB, or about 14,000 heartbeats.
 pub(super) fn unshared_bytes(limits: &QueueLimits) -> usize {
     (limits.bytes_max / 512).min(limits.messages_max.saturating_mul(32)).min(128 << 10)
 }

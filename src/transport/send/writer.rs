@@ -56,7 +56,7 @@ pub(crate) struct StreamWriter<'a> {
     carriage: Carriage,
     /// The batch that is being written.
     current: Option<TakenBatch>,
-    /// The result of a write that [`tick`](Self::tick) has tried, until the writer has counted it.
+    /// The result of a write that [`tick`](Self::tick) has made. The writer handles it in its next poll.
     tried: Option<io::Result<usize>>,
     /// `None` if the socket is not TCP. TLS copies the slices anyway.
     joined: Option<Joined>,

@@ -373,7 +373,7 @@ impl Default for SnapshotLimits {
 ///
 /// With [groups](TransportConfig::has_groups), `messages_max` of a stream holds for each group. A group also gets no
 /// further message queued once it has as many bytes as are still free. So the others always find room.
-/// The first 128 KiB of a queue count for no group. That amount shrinks with lower limits.
+/// The first 128 KiB in a queue do not count against any group. With lower limits, this amount is smaller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QueueLimits {

@@ -14,7 +14,7 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
-/// How many unreachable hosts are remembered. Hosts leave without notice. Forgetting one costs another report.
+/// The maximum number of unreachable hosts to remember. Above it, all are forgotten, and may be reported again.
 const UNREACHABLE_MAX: usize = 1024;
 
 /// The transport holds its handler, so the handler must not hold the transport.
@@ -48,7 +48,7 @@ impl<R: RaftCrate> Inbox<R> {
         (self.deliver)(Arrival::Batch(Batch::of_messages(host, messages, &self.lender)));
     }
 
-    /// A host without a connection concerns all groups. Any other refusal concerns only the group of its message.
+    /// Reports a missing connection once for the host. Reports any other refusal to the group of the refused message.
     pub(super) fn report_refusals(&self, host: MemberId, refusals: &[Refusal]) {
         let mut has_no_connection = false;
         for Refusal { group, head, error } in refusals {
@@ -122,7 +122,7 @@ impl<R: RaftCrate> MessageHandler<WireMessage> for Inbox<R> {
     }
 
     fn event(&self, event: &Event<'_>) {
-        // Only a leader acts on the report. Other lost messages must not make all its groups probe.
+        // The report makes all leaders on this host probe the peer. So report only the loss of a leader's messages.
         if let Event::Lost { peer, class: MessageClass::Append | MessageClass::Heartbeat, .. } =
             *event
         {

@@ -1,4 +1,4 @@
-//! One network for all groups of a process. It knows no group, so a group costs it nothing.
+//! One network for all groups of a process. Groups need no registration.
 //!
 //! `outbox.rs` sends, `inbox.rs` receives, and `batch.rs` has what the application gets.
 
@@ -30,7 +30,7 @@ use tokio::runtime::Handle;
 /// In the repository, `docs/tutorial-groups.md` has a whole program.
 pub struct Host<R: RaftCrate> {
     shared: Shared<R>,
-    /// The memory of this clone's outboxes.
+    /// The lists that the outboxes of this clone reuse.
     lists: Lists<R>,
 }
 

@@ -1,4 +1,4 @@
-//! Sorts the messages of many groups by their host and stream, so that many share each look-up and lock.
+//! Sorts the messages of many groups by their host and stream, so that one look-up and one lock serve many messages.
 
 use super::Shared;
 use crate::sender::{replaces, send_to};

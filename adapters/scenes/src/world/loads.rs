@@ -121,7 +121,7 @@ impl World {
         self.clients.writes.len() - 1
     }
 
-    /// Waits for the writes of an event, and for no steady write that began meanwhile.
+    /// Waits for the results of an event's own writes. It ignores the steady writes that began during the event.
     ///
     /// The time to catch up counts from here. A slow steady write would delay that start, and so reward the slower network.
     fn wait_for_results(&mut self, numbers: &[usize]) -> Result<(), Down> {

@@ -20,7 +20,8 @@ const ENTRIES_PER_TURN: u64 = 1024;
 const ENTRIES_WAITING_MAX: u64 = 16 * ENTRIES_PER_TURN;
 /// How many entries of a batch the member's own thread checks for slow requests. The job checks all.
 const NEAR_ENTRIES: u64 = 8;
-/// How many requests may follow a slow one on its thread. Their jobs are wasted if that request takes long.
+/// The maximum number of requests that the thread of a slow request applies after it.
+/// If the slow request takes long, their prepared jobs are discarded, so keep this number small.
 const JOBS_BEHIND_MAX: u64 = 256;
 
 impl<S: StateMachine> Member<S> {
@@ -175,9 +176,10 @@ impl<S: StateMachine> Member<S> {
         Some(JobKind::Apply { machine, batch, ids, replayed: self.replayed })
     }
 
-    /// If `job` applies a single request, returns a job for each request behind it, up to the last slow one.
+    /// If `job` applies a single request, returns a job for each later request, up to the last slow request.
     ///
-    /// The job's thread runs them in order, and may stop early. It calls [`continues`](super::FinishedJob::continues) on each result but its last.
+    /// The thread of `job` runs these jobs in order, and may stop early.
+    /// It calls [`continues`](super::FinishedJob::continues) on each result except the last.
     pub(crate) fn jobs_behind(&self, job: &Job<S>) -> Vec<Job<S>> {
         let JobKind::Apply { machine, batch, ids, replayed } = &job.0 else { return Vec::new() };
         if job.is_batch() {

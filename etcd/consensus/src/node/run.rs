@@ -138,9 +138,9 @@ const LONG_STALL: Duration = Duration::from_secs(3);
 /// The transport needs this time to notice closed streams. A proposal sent on a closed stream would be lost.
 const RECONNECT_TIME: Duration = Duration::from_millis(50);
 
-/// If a sync takes this long, the thread of a slow request also applies the requests behind it.
+/// If a sync takes this long, the thread of a slow request also applies the requests after it.
 ///
-/// The member's thread starts no job during a sync. So it would apply only one slow request for each sync.
+/// The member's thread cannot start a job during a sync. Without this rule, only one slow request would be applied per sync.
 const SLOW_SYNC: Duration = Duration::from_millis(1);
 
 /// The size limit of a message with forwarded requests. A larger request is sent alone.

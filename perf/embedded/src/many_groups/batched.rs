@@ -1,4 +1,5 @@
-//! The rival for many groups. As in TiKV, one message of a gRPC stream has all raft messages that a pass sends to a node.
+//! The rival for many groups. As in TiKV, each pass over the groups sends one gRPC message to a node.
+//! That message contains all raft messages of the pass.
 
 use std::cell::{Cell, RefCell};
 

@@ -40,7 +40,7 @@ enum Work {
     Arrival(Arrival<Raft>),
     /// A batch from a rival network.
     Messages(Messages),
-    /// The ways to all hosts, unless the network is raftwire. The leader answers once it leads all groups.
+    /// The send function for each host. raftwire needs none. The leader replies on the channel once it leads all groups.
     Connect(Vec<Way>, oneshot::Sender<()>),
     Run(Load, oneshot::Sender<u64>),
     Ticks(Ticks),
@@ -164,9 +164,9 @@ struct Loop {
     count: u64,
     groups: Groups,
     ours: Option<Host<Raft>>,
-    /// For each host: its way, and the messages of this pass.
+    /// For each host: its send function, and the messages of this pass.
     ways: Vec<(Way, Messages)>,
-    /// How many groups have not committed their first entry yet, and who waits for that.
+    /// How many groups have not committed their first entry yet, and the channel to notify when all have.
     elected: Option<(u64, oneshot::Sender<()>)>,
     writers: Option<Writers>,
     has_ticks: bool,
@@ -196,7 +196,7 @@ impl Loop {
             Work::Arrival(arrival) => self.groups.receive(arrival),
             Work::Messages(messages) => {
                 for (group, message) in messages {
-                    // The rivals also use the adapter's `step`, so that only the networks differ.
+                    // The other networks call the same `step` function as raftwire, so that the benchmark compares only networks.
                     let _ = self.groups.node(group).map(|node| Raft::step(node, message));
                 }
             }
@@ -249,7 +249,7 @@ impl Loop {
         };
         groups.turn(send, apply)?;
         for (way, batch) in ways.iter_mut().filter(|(_, batch)| !batch.is_empty()) {
-            // The next batch is probably about as long.
+            // Reserve the same length for the next batch.
             way(std::mem::replace(batch, Vec::with_capacity(batch.len())));
         }
         Ok(())

@@ -21,9 +21,9 @@ pub(super) struct Writers {
     waiting: usize,
     /// For each group: when its waiting writers have proposed, oldest first.
     proposals: FxHashMap<GroupId, VecDeque<Instant>>,
-    /// When the writers whose values were applied in this pass have proposed.
+    /// The proposal times of the values that were applied in this pass.
     applied: Vec<Instant>,
-    /// The applied values. Without writers, the ticks of all groups.
+    /// The number of applied values. In an idle trial, the number of ticks of all groups.
     operations: u64,
     rng: fastrand::Rng,
     done: oneshot::Sender<u64>,

@@ -74,7 +74,7 @@ impl<M: RaftMessage> StreamDecoder<M> {
         if self.is_decoding { self.frames.decode(&mut self.buffer) } else { Ok(None) }
     }
 
-    /// Fills `batch` with the messages that have arrived, until it has `len_max`. Only a stream with groups has any.
+    /// Fills `batch` with the messages that have arrived, until it has `len_max`. Call it only for a stream with groups.
     pub(super) fn decode_batch(
         &mut self,
         batch: &mut Vec<(GroupId, M)>,

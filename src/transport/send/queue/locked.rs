@@ -1,4 +1,4 @@
-//! Puts messages into a queue. One lock serves any number of them.
+//! Adds messages to a send queue. A sender can lock the queue once, and then add many messages.
 
 use super::{BULK, Lane, SendQueue, Sending, State, URGENT, recycle};
 use crate::GroupId;
@@ -20,11 +20,11 @@ const BUSY_BYTES: usize = BULK_BYTES_MAX;
 /// Deferral ends when the queue holds this many bytes. A larger batch would save little CPU time.
 const DEFERRED_BYTES_MAX: usize = 128 << 10;
 
-/// A queue whose lock is held. Dropping it frees the lock, and then wakes the writer if a message has asked for that.
+/// A locked send queue. On drop, it unlocks the queue, and then wakes the writer task if necessary.
 pub(crate) struct Locked<'a> {
     queue: &'a SendQueue,
     state: MutexGuard<'a, State>,
-    /// Fields are dropped in this order. So the writer does not wake up to a lock that is still held.
+    /// This field must come after `state`. Then the lock is released before the writer wakes up.
     writer: WakeOnDrop,
 }
 
@@ -43,7 +43,7 @@ impl SendQueue {
         Locked { queue: self, state: self.state(), writer: WakeOnDrop(None) }
     }
 
-    /// Locks this queue in `held`, unless it is there already. Another queue in `held` is unlocked first.
+    /// Returns the lock of this queue, and stores it in `held`. If `held` has the lock of another queue, that lock is released first.
     #[inline]
     pub(crate) fn lock_in<'a, 'b>(
         &'a self,
@@ -81,7 +81,7 @@ impl Locked<'_> {
         if let Err(error) = self.encode(lane, is_behind, message, class, sending) {
             return Err(self.refuse(lane, message, error));
         }
-        // After an earlier message, the writer is already awake, and sets the timer of the deferral.
+        // A deferred message need not wake the writer if the lane has earlier messages. Those have already woken it.
         if was_empty || !sending.is_deferred {
             self.announce(sending);
         }
@@ -109,7 +109,7 @@ impl Locked<'_> {
         (lane, share.has_room(lanes[lane].level, limits))
     }
 
-    /// A queue without a connection has no batch. So each message for it gets here, and fails.
+    /// Starts a new batch in the lane. Fails with `NoStream` if the queue has no connection.
     #[inline]
     fn start_batch(&mut self, lane: usize, after: Option<After>) -> Result<(), SendError> {
         let state = &mut *self.state;
@@ -117,8 +117,8 @@ impl Locked<'_> {
         let mut batch = state.spare.pop().unwrap_or_default();
         state.spare_min = state.spare_min.min(state.spare.len());
         let bytes_max = match connection.encoder {
-            // A batch has one request, because etcd must receive one at a time. If it has already read the
-            // next request, it still waits for new bytes, for up to 5 s.
+            // Each HTTP request gets its own batch. If etcd reads two requests at once, it waits up to 5 s for
+            // more bytes before it handles the second request.
             Encoder::Request(_) => 1,
             _ if lane == BULK => BULK_BYTES_MAX,
             _ => BATCH_BYTES_MAX,
@@ -172,7 +172,7 @@ impl Locked<'_> {
         Ok(())
     }
 
-    /// Cleans up after a message that was not queued. Returns the error for the sender.
+    /// Removes the empty batch that a refused message may have left. Returns the error that `push` reports.
     #[cold]
     #[cfg_attr(not(feature = "etcd-2"), expect(unused_variables, reason = "only etcd 2 needs it"))]
     fn refuse<M: RaftMessage>(&mut self, lane: usize, message: &M, error: SendError) -> SendError {
@@ -195,7 +195,7 @@ impl Locked<'_> {
         error
     }
 
-    /// Arranges that the writer learns of a new message.
+    /// Schedules the writer's wake-up: when the queue is unlocked, or when the burst ends.
     #[inline]
     fn announce(&mut self, Sending { wakes, is_deferred, .. }: Sending) {
         let Some(connection) = &mut self.state.connection else { return };
