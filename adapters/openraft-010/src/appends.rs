@@ -25,6 +25,8 @@ type Failure<C> = Fault<<C as RaftTypeConfig>::NodeId>;
 pub(crate) struct Appends<'a, C: RaftTypes, S> {
     target: &'a Target<Ten<C>>,
     message_type: MessageType,
+    /// Whether the last result for this node was an error, also in an earlier stream.
+    has_failed: &'a mut bool,
     /// The requests from openraft. This is `None` after their stream has ended.
     input: Option<S>,
     /// The unsent part of a request. The request was split, was deferred, or did not fit into the queue.
@@ -50,6 +52,7 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
     pub(crate) fn new(
         target: &'a Target<Ten<C>>,
         message_type: MessageType,
+        has_failed: &'a mut bool,
         input: S,
         option: &RPCOption,
     ) -> Self {
@@ -60,6 +63,7 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
         Self {
             target,
             message_type,
+            has_failed,
             input: Some(input),
             rest: None,
             flight,
@@ -79,6 +83,9 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
         Box::pin(stream::poll_fn(move |cx| {
             let Some(appends) = &mut open else { return Poll::Ready(last.take()) };
             let next = ready!(appends.poll_next(cx));
+            if let Some(result) = &next {
+                *appends.has_failed = result.is_err();
+            }
             let mut next = next.map(|it| it.map_err(|it| rpc_error(RPCTypes::AppendEntries, it)));
             // Report the entries that the follower has accepted before reporting the error.
             if let (Some(Err(_)), Some(_)) = (&next, &appends.withheld) {
@@ -114,6 +121,11 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
     fn next_request(&mut self, cx: &mut Context<'_>) -> Option<AppendEntriesRequest<C>> {
         if self.rest.is_some() {
             return self.rest.take_if(|_| self.straggler.poll(self.target, cx).is_ready());
+        }
+        // After errors, openraft begins the sleep of its backoff when it is asked for the next request. A success does not end
+        // that sleep. So ask only after the answer.
+        if *self.has_failed && !self.flight.is_empty() {
+            return None;
         }
         while let Some(Poll::Ready(next)) = self.input.as_mut().map(|it| it.poll_next_unpin(cx)) {
             let Some(request) = next else {

@@ -25,6 +25,8 @@ pub struct Client<C, D> {
     target: Box<dyn Calling<C>>,
     /// The type of the messages that carry appends. Heartbeats and entries use different streams.
     append_type: MessageType,
+    /// Whether the last result of an append was an error.
+    has_failed: bool,
     snapshots: Arc<Snapshots<D>>,
 }
 
@@ -47,7 +49,7 @@ impl<C: RaftTypes, D> Client<C, D> {
         append_type: MessageType,
         snapshots: Arc<Snapshots<D>>,
     ) -> Self {
-        Self { target: Box::new(target), append_type, snapshots }
+        Self { target: Box::new(target), append_type, has_failed: false, snapshots }
     }
 
     async fn ask_for_vote(
@@ -89,8 +91,8 @@ impl<C: RaftTypes, D: Send + 'static> RaftNetworkV2<C> for Client<C, D> {
         S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin + 'static,
     {
         Box::pin(async move {
-            let appends = Appends::new(self.target.get(), self.append_type, input, &option);
-            Ok(appends.into_stream())
+            let Self { target, append_type, has_failed, .. } = self;
+            Ok(Appends::new(target.get(), *append_type, has_failed, input, &option).into_stream())
         })
     }
 

@@ -61,6 +61,8 @@ tests! {
     a_stream_takes_over_many_small_appends_that_were_posted: "faults-46275";
     a_first_write_to_an_old_leader_waits_for_one_slow_lookup_only: "faults-48758";
     an_old_process_that_wakes_during_a_slow_lookup_does_not_displace_its_successor: "faults-50118";
+    a_candidate_that_has_moved_gets_the_answers_to_its_votes: "501551";
+    a_follower_that_is_back_does_not_wait_for_the_backoff_of_openraft: "501664";
 }
 
 #[test]

@@ -195,6 +195,22 @@ async fn a_successor_gets_answers_before_its_name_follows_but_only_if_the_old_ho
 }
 
 #[tokio::test(start_paused = true)]
+async fn answers_to_a_successor_do_not_take_the_duplex_connection_of_the_dead_host() {
+    let (names, of_old, of_new) = (Names::default(), Network::default(), Network::default());
+    names.set(&[1], 1);
+    let (one, _old) = (names.start_one(&[&of_old, &of_new]), names.start(2, 1, &of_old));
+    sleep(ms(2000)).await;
+    names.plug(1, Endpoint::NeverConnects);
+    names.network.blackhole();
+    of_old.blackhole();
+    let new = names.start(2, 2, &of_new);
+    // The successor pushes its streams after a second. The dead ones would time out only after five.
+    sleep(ms(2000)).await;
+    one.send_and_settle(&[control(MessageType::APP_RESP, 1, 2, 0)]).await;
+    assert_eq!(new.recorder.messages().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_lost_query_does_not_hold_up_the_next_one() {
     let (names, back) = (Names::default(), Network::default());
     names.set(&[], 30_000);

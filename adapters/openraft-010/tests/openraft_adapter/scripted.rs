@@ -109,6 +109,25 @@ pub(crate) fn within(ms: u64) -> RPCOption {
     RPCOption::new(Duration::from_millis(ms))
 }
 
+/// openraft would begin the sleep of its backoff when it is asked for the second request.
+#[tokio::test]
+async fn after_an_error_only_one_request_is_taken_until_a_success() {
+    let (mut client, mut follower) = connect().await;
+    client.append_entries(append(5), within(1)).await.unwrap_err();
+    follower.requests.recv().await.unwrap();
+
+    let taken = Arc::new(AtomicUsize::new(0));
+    let count = taken.clone();
+    let requests = (5..9).map(append).inspect(move |_| _ = count.fetch_add(1, Relaxed));
+    let mut results = begin(&mut client, requests).await;
+    assert_eq!(taken.load(Relaxed), 1);
+    let first = follower.requests.recv().await.unwrap();
+    follower.acknowledge(&first, 1);
+    assert_eq!(results.next().await, Some(Ok(Ok(Some(log_id(5))))));
+    assert!(results.next().now_or_never().is_none());
+    assert_eq!(taken.load(Relaxed), 4);
+}
+
 #[tokio::test]
 async fn the_answer_to_a_dropped_stream_reaches_no_later_one() {
     let (mut client, mut follower) = connect().await;

@@ -17,11 +17,12 @@ pub(super) struct Case<'a> {
 /// Returns what the cause costs in the figure of a case, if the exception applies.
 type Cost = fn(&Case<'_>) -> Option<f64>;
 
-const EXCEPTIONS: [(&str, Cost); 10] = [
+const EXCEPTIONS: [(&str, Cost); 11] = [
     ("handshakes", handshakes),
     ("redials", redials),
     ("larger log", larger_log),
     ("busy link", busy_link),
+    ("in order", in_order),
     ("purged log", purged_log),
     ("open connection", open_connection),
     ("quick election", quick_election),
@@ -104,6 +105,19 @@ fn busy_link(case: &Case<'_>) -> Option<f64> {
     }
 }
 
+/// The writes of a node keep their order, so a small one waits while a larger one crosses the link to the leader.
+/// Under openraft, tonic has a call for each write, and lets the small one overtake.
+fn in_order(case: &Case<'_>) -> Option<f64> {
+    let forwarded = case.scene.events.iter().map(|event| match *event {
+        Event::LargeEntries { at: Who::Follower(_), count, bytes } => {
+            f64::from(count) * bytes as f64
+        }
+        _ => 0.0,
+    });
+    (case.scene.raft != Raft::RaftRs && case.figure.name == "longest wait")
+        .then(|| case.transfer_ms(forwarded.fold(0.0, f64::max)))
+}
+
 /// The application purges the log while a follower is down. openraft delays the purge until an append to that follower
 /// has failed. On tonic, that call may hang in a slow name lookup until the follower is back, which then needs no snapshot.
 fn purged_log(case: &Case<'_>) -> Option<f64> {
@@ -152,7 +166,8 @@ fn quick_election(case: &Case<'_>) -> Option<f64> {
         _ => 0,
     });
     let applies = *raft == Raft::Openraft09 && case.scene.lookup_ms() > 0;
-    let both_elect = case.ours.iter().chain(case.theirs).all(|it| it.elections > 0);
+    let elects: fn(&Outcome) -> u64 = |it| u64::from(it.elections > 0);
+    let both_elect = mean(case.ours, elects) > 0.0 && case.more(elects) <= 0.0;
     (applies && both_elect && matches!(case.figure.name, "failed writes" | "failed beside"))
         .then(|| f64::from(writes.sum::<u32>()))
 }

@@ -155,9 +155,13 @@ impl<M: TransportMessage> StreamReader<M> {
         let delivery = self.read(stream);
         #[cfg(feature = "etcd-2")]
         let delivery = etcd_2::deliver(peer, codec, delivery);
+        let pushes = peer.contact().opened(Role::Pushed, *kind);
         let moved = |peer: &Peer| {
             let contact = peer.contact();
-            (contact.has_left(at) || contact.is_superseded(process))
+            // A successor has taken over both directions. A duplex connection to the dead process would swallow its answers.
+            let is_taken_over =
+                contact.opened(Role::Pushed, *kind) != pushes && contact.is_contested(process);
+            (contact.has_left(at) || contact.is_superseded(process) || is_taken_over)
                 .then_some(ConnectionError::Moved)
         };
         let (Ok(error) | Err(error)) = peer.unless(moved, delivery).await;
