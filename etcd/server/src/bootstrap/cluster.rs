@@ -31,11 +31,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 use thiserror::Error;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 /// How long a member may take to list the others, as in etcd.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
+/// How long a joining member asks again while a member may be hanging. A wrong address then still ends in an error.
+const HANG_TIME_MAX: Duration = Duration::from_mins(2);
 /// How long a founder may take, as in etcd.
 const FOUNDER_ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
 /// How long to wait before founders are asked again.
@@ -266,29 +268,39 @@ async fn join(config: &Config, client: &PeerClient) -> Result<Cluster, ClusterEr
 }
 
 /// Asks one listed member after the other. Warns about each one that does not answer.
+///
+/// A member whose log hangs answers nothing at its peer port. So after a timeout, all are asked again.
 async fn ask_until_answered(
     config: &Config,
     Founders { own, others, names }: &Founders,
     client: &PeerClient,
 ) -> Result<Answer, ClusterError> {
-    let mut errors = Vec::new();
-    for (name, urls) in names.iter().zip(others).chain([(&config.name, own)]) {
-        for url in urls.iter().filter(|url| !config.initial_advertise_peer_urls.contains(url)) {
-            match roll_call::ask_at(url, client, ANSWER_TIME_MAX).await {
-                Ok(answer) => return Ok(answer),
-                Err(error) => {
-                    let urls = url.to_string();
-                    warn!(
-                        "member-name" = name,
-                        "member-urls" = urls,
-                        error,
-                        "a member does not answer"
-                    );
-                    errors.push(format!("{name:?} at {error}"));
-                }
+    let end = Instant::now() + HANG_TIME_MAX;
+    loop {
+        let (mut errors, mut may_hang) = (Vec::new(), false);
+        for (name, urls) in names.iter().zip(others).chain([(&config.name, own)]) {
+            for url in urls.iter().filter(|url| !config.initial_advertise_peer_urls.contains(url)) {
+                let error = match roll_call::ask_at(url, client, ANSWER_TIME_MAX).await {
+                    Ok(answer) => return Ok(answer),
+                    Err(error) => error,
+                };
+                may_hang |= error.kind() == io::ErrorKind::TimedOut;
+                let (urls, error) = (url.to_string(), error.to_string());
+                warn!(
+                    "member-name" = name,
+                    "member-urls" = urls,
+                    error,
+                    "a member does not answer"
+                );
+                errors.push(format!("{name:?} at {error}"));
             }
         }
+        if errors.is_empty() {
+            return Err(ClusterError::NoAnswer("it has only this one".into()));
+        }
+        if !may_hang || Instant::now() >= end {
+            return Err(ClusterError::NoAnswer(errors.join("; ")));
+        }
+        sleep(FOUNDER_PAUSE).await;
     }
-    let errors = if errors.is_empty() { "it has only this one".into() } else { errors.join("; ") };
-    Err(ClusterError::NoAnswer(errors))
 }

@@ -8,6 +8,7 @@ use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::Founder;
 use raftwire_consensus::json::MemberJson;
 use std::collections::BTreeSet;
+use std::io::{self, ErrorKind};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -81,35 +82,34 @@ pub(super) async fn ask(
     for url in urls {
         match ask_at(url, client, time_max).await {
             Ok(answer) => return Ok(answer),
-            Err(error) => errors.push(error),
+            Err(error) => errors.push(error.to_string()),
         }
     }
     Err(errors.join("; "))
 }
 
-/// Does what [`ask`] does, at only one of the addresses of a member.
+/// Does what [`ask`] does, at only one of the addresses of a member. The error's text begins with that address.
 pub(super) async fn ask_at(
     url: &PeerUrl,
     client: &PeerClient,
     time_max: Duration,
-) -> Result<Answer, String> {
-    match timeout(time_max, get_members(url, client)).await {
-        Ok(answer) => answer.map_err(|error| format!("{url}: {error}")),
-        Err(_) => Err(format!("{url}: no answer within {time_max:?}")),
-    }
+) -> io::Result<Answer> {
+    let late = |_| io::Error::new(ErrorKind::TimedOut, format!("no answer within {time_max:?}"));
+    let answer = timeout(time_max, get_members(url, client)).await.map_err(late).flatten();
+    answer.map_err(|error| io::Error::new(error.kind(), format!("{url}: {error}")))
 }
 
-async fn get_members(url: &PeerUrl, client: &PeerClient) -> Result<Answer, String> {
-    let response = client.get(url, "/members").await.map_err(|error| error.to_string())?;
+async fn get_members(url: &PeerUrl, client: &PeerClient) -> io::Result<Answer> {
+    let response = client.get(url, "/members").await?;
     let answer = || {
         let cluster = response.headers().get(CLUSTER_ID)?.to_str().ok()?.parse().ok()?;
         Some(Answer { cluster, members: serde_json::from_slice(response.body()).ok()? })
     };
     answer().ok_or_else(|| {
         let status = response.status();
-        format!(
+        io::Error::other(format!(
             "it answers {status}, and lists no members. Check that this is its port for members"
-        )
+        ))
     })
 }
 

@@ -1,9 +1,12 @@
 //! A member with a slow, hung or full disk reports that and comes back. A leader steps aside only if it cannot go on.
 
-use super::calls::{assert_refused, exists, grant, lease, must_succeed, put, renew, status, write};
+use super::calls::{
+    add_member, assert_refused, exists, grant, lease, must_succeed, put, renew, status, write,
+};
 use super::damage::{self, flip};
 use super::failover::{during_failure, under_load};
 use super::memory::flood;
+use super::quorum::read_locally;
 use super::{assert_of_runs, await_words, roles, run_on_three, run_seeds};
 use crate::clients::keys::plain_put;
 use crate::cluster::events::{ELECTED, await_incident};
@@ -18,6 +21,7 @@ use crate::runner::variable;
 use crate::scenario::operator::{self, await_health, await_service, move_leader};
 use crate::scenario::outages::hang;
 use crate::scenario::{with_cluster, with_judges};
+use crate::timeline::has_told;
 use futures_util::future::join_all;
 use raftwire_etcd::messages::{
     HealthCheckResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseTimeToLiveRequest,
@@ -631,6 +635,26 @@ fn a_renewal_at_a_hung_leader_outlasts_the_request_timeout() {
             // The member notices the stall only when it writes.
             let _ = write(&mut Client { patience: ms(1500), ..client.clone() }).await;
             assert_eq!(renew(client, 1).await.unwrap(), 60);
+        });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_new_member_waits_for_the_only_voter_while_its_log_hangs() {
+    run_seeds(2, |_| {
+        with_cluster(Plan::quiet(1), async |cluster| {
+            let host = roles(cluster).0;
+            let client = &mut Client { patience: ms(500), ..Client::at(cluster, host.number) };
+            add_member(client, 2, true).await.unwrap();
+            hang(host, Area::Log, ms(30_000));
+            // The member notices the stall only when it writes.
+            write(client).await.unwrap_err();
+            let learner = cluster.add_host(&[1, 2], "existing");
+            await_words(learner.number, "a member does not answer").await;
+            let serves = async || read_locally(cluster, learner).await.is_ok();
+            until(ms(40_000), "for the learner to serve", serves).await;
+            assert!(!has_told(learner.number, "no member of --initial-cluster answers"));
         });
     });
 }
