@@ -39,7 +39,9 @@ use super::whole_message::{self, LENGTH_BYTES};
 use super::{CodecConfig, Deviations, Frame, FrameKind};
 use crate::buf::{Need, PayloadSlicer, Reader, ReceiveBuffer, WriteQueue};
 use crate::error::{DecodeError, DecodeErrorKind, EncodeError};
-use crate::raftpb::{EntrylessMessage, Outline, Parts, RaftMessage, read_entryless};
+use crate::raftpb::{
+    EntrylessMessage, Outline, Parts, RaftMessage, read_entryless, read_single_entry,
+};
 use bytes::{Buf, BytesMut};
 use std::marker::PhantomData;
 
@@ -145,17 +147,40 @@ impl<M: RaftMessage> Decoder<M> {
     /// length of the frame.
     #[inline]
     fn read_entryless(&self, input: &[u8]) -> Option<(usize, EntrylessMessage)> {
-        if self.progress.failed.is_some() || self.progress.is_within_frame() {
+        let body = self.whole_body(input)?;
+        let message = read_entryless(body)?;
+        // The general decoder returns the error for a type that `M` does not know.
+        M::knows_message_type(message.head.message_type).then_some((body.span().end, message))
+    }
+
+    /// Returns the message of the next frame, if all of it has arrived and its length is valid.
+    #[inline(always)]
+    fn whole_body<'a>(&self, input: &'a [u8]) -> Option<Reader<'a>> {
+        if !self.progress.is_between_frames() {
             return None;
         }
         let mut input = Reader::new(input);
         // The general path checks the length 0.
         let limit = self.config.limits.message_bytes_max;
         let length = input.u64().filter(|length| length.wrapping_sub(1) < limit)?;
-        let body = input.take(usize::try_from(length).ok()?)?;
-        let message = read_entryless(body)?;
-        // The general decoder returns the error for a type that `M` does not know.
-        M::knows_message_type(message.head.message_type).then_some((body.span().end, message))
+        input.take(usize::try_from(length).ok()?)
+    }
+
+    /// Decodes the next frame if it has arrived, and is a valid message with one entry. Otherwise it changes nothing.
+    #[inline]
+    fn take_single_entry(&mut self, input: &mut BytesMut, slicer: &mut PayloadSlicer) -> Option<M> {
+        // Only the general decoder finds the fields that a type loses.
+        let is_allowed = M::KEEPS_ETCD_FIELDS && self.config.limits.entries_max > 0;
+        let body = self.whole_body(input).filter(|_| is_allowed)?;
+        let (count, (head, entry)) = (body.span().end, read_single_entry(body)?);
+        let is_known =
+            M::knows_message_type(head.message_type) && M::knows_entry_type(entry.entry_type);
+        let data = slicer.only_payload(input, count, entry.data.filter(|_| is_known)?);
+        self.progress.parsed(count, slicer);
+        slicer.record_item(count);
+        let mut entries = M::vec_pool().take(1);
+        entries.push(M::make_entry(entry.entry_type, entry.term, entry.index, Some(data)));
+        Some(Parts::plain(head, entries, slicer.charge(None)))
     }
 
     fn decode_frame(
@@ -163,6 +188,9 @@ impl<M: RaftMessage> Decoder<M> {
         input: &mut BytesMut,
         slicer: &mut PayloadSlicer,
     ) -> Decoded<Frame<M>> {
+        if let Some(message) = self.take_single_entry(input, slicer) {
+            return Ok(Some(self.frame(message)));
+        }
         let prefix = (LENGTH_BYTES, "message.length");
         let message = self.progress.whole_message(prefix, &self.config, input, slicer)?;
         let Some(message) = message else { return Ok(None) };
@@ -198,7 +226,29 @@ impl<M: RaftMessage> Decoder<M> {
 mod tests {
     use super::*;
     use crate::buf::Pool;
-    use crate::raftpb::Message;
+    use crate::raftpb::{Entry, Message, MessageType};
+
+    #[test]
+    fn one_entry_takes_the_fast_paths_only_within_the_limits() {
+        let entries = vec![Entry { data: Some("value".into()), ..Entry::default() }].into();
+        let proposal = Message { message_type: MessageType::PROP, entries, ..Message::default() };
+        let mut queue = WriteQueue::new();
+        Encoder::new(CodecConfig::default()).encode(&proposal, &mut queue).unwrap();
+        let frame = queue.copy_to_bytes(queue.len());
+        let len = (frame.len() - LENGTH_BYTES) as u64;
+        for (entries_max, bytes_max, fits) in [(1, len, true), (0, len, false), (1, len - 1, false)]
+        {
+            let mut config = CodecConfig::default();
+            (config.limits.entries_max, config.limits.message_bytes_max) = (entries_max, bytes_max);
+            assert_eq!(Encoder::new(config.clone()).encode(&proposal, &mut queue).is_ok(), fits);
+            assert_eq!(queue.copy_to_bytes(queue.len()).len(), usize::from(fits) * frame.len());
+
+            let mut decoder = Decoder::<Message>::new(config);
+            let (input, slicer) = (&mut frame[..].into(), &mut PayloadSlicer::new(Pool::default()));
+            assert_eq!(decoder.take_single_entry(input, slicer), fits.then(|| proposal.clone()));
+            assert!(fits || decoder.decode_from(input, slicer).is_err());
+        }
+    }
 
     #[test]
     fn an_answer_takes_the_fast_path_until_an_error() {

@@ -9,7 +9,8 @@ use crate::buf::{
 use crate::error::{DecodeError, DecodeErrorKind, EncodeError, EncodeErrorKind};
 use crate::raftpb::{
     CONF_STATE_IDS_MAX, DecodeFailure, ENTRYLESS_ROOM, MessageType, Outline, PayloadSource,
-    ProtoReader, RaftMessage, decode_message, encode_message, put_entryless,
+    ProtoReader, RaftMessage, SINGLE_ENTRY_ROOM, decode_message, encode_message, put_entryless,
+    put_single_entry,
 };
 use bytes::Bytes;
 
@@ -37,13 +38,17 @@ pub(crate) fn encode<M: RaftMessage>(
     queue: &mut WriteQueue,
 ) -> Result<(), EncodeError> {
     match write_entryless(message, config, queue) {
-        Some(len) => {
-            check_message(len, config)?;
-            queue.commit_copied(LENGTH_BYTES, len);
-            Ok(())
-        }
+        Some(len) => commit(len, config, queue),
         None => encode_any(message, config, queue),
     }
+}
+
+/// Queues a message of `len` bytes that lies in the queue's free memory, behind its length.
+#[inline(always)]
+fn commit(len: usize, config: &CodecConfig, queue: &mut WriteQueue) -> Result<(), EncodeError> {
+    check_message(len, config)?;
+    queue.commit_copied(LENGTH_BYTES, len);
+    Ok(())
 }
 
 /// Writes a message without entries into the queue's free memory, and returns its length.
@@ -58,14 +63,7 @@ fn write_entryless<M: RaftMessage>(
     let head = message.head();
     let context = message.context();
     let context_len = context.map_or(0, Bytes::len);
-    if !message.entries().is_empty()
-        || !message.responses().is_empty()
-        || head.message_type == MessageType::SNAP
-        || context_len >= SHARE_BYTES_MIN
-        || message.snapshot().is_some()
-        || !message.extras().is_empty()
-        || head.vote.0 != 0
-    {
+    if !message.entries().is_empty() || context_len >= SHARE_BYTES_MIN || has_rare_fields(message) {
         return None;
     }
     let tail = queue.tail(LENGTH_BYTES + ENTRYLESS_ROOM + context_len);
@@ -75,6 +73,42 @@ fn write_entryless<M: RaftMessage>(
     Some(len)
 }
 
+/// Does what [`write_entryless`] does, for a message with one entry whose payload is copied.
+#[inline]
+fn write_single_entry<M: RaftMessage>(
+    message: &M,
+    config: &CodecConfig,
+    queue: &mut WriteQueue,
+) -> Option<usize> {
+    let [only] = message.entries() else { return None };
+    let entry = M::entry(only);
+    let data_len = entry.data.map_or(0, Bytes::len);
+    if data_len >= queue.refer_bytes_min()
+        || config.limits.entries_max == 0
+        || message.context().is_some()
+        || has_rare_fields(message)
+        || !M::entry_extras(only).is_empty()
+    {
+        return None;
+    }
+    let tail = queue.tail(LENGTH_BYTES + SINGLE_ENTRY_ROOM + data_len);
+    let (length, out) = tail.split_first_chunk_mut()?;
+    let len = put_single_entry(&message.head(), &entry, config.dialect, out)?;
+    *length = (len as u64).to_be_bytes();
+    Some(len)
+}
+
+/// Returns whether `message` has a field that only the general encoder writes.
+#[inline(always)]
+fn has_rare_fields<M: RaftMessage>(message: &M) -> bool {
+    let head = message.head();
+    !message.responses().is_empty()
+        || head.message_type == MessageType::SNAP
+        || message.snapshot().is_some()
+        || !message.extras().is_empty()
+        || head.vote.0 != 0
+}
+
 // Inlining this function adds up to 14 instructions to the fast path of its caller.
 #[inline(never)]
 fn encode_any<M: RaftMessage>(
@@ -82,6 +116,9 @@ fn encode_any<M: RaftMessage>(
     config: &CodecConfig,
     queue: &mut WriteQueue,
 ) -> Result<(), EncodeError> {
+    if let Some(len) = write_single_entry(message, config, queue) {
+        return commit(len, config, queue);
+    }
     let mark = queue.mark();
     // The length is filled in once the message is written.
     let length = queue.put_later(LENGTH_BYTES);

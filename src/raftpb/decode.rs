@@ -204,7 +204,7 @@ pub(crate) fn read_entry(reader: ProtoReader<'_>, reading: Reading) -> Result<Ra
 
 /// Reads fields 1 to 4 in order, each at most once, as every encoder writes them.
 #[inline]
-fn read_usual_entry(mut input: Reader<'_>) -> Option<RawEntry> {
+pub(super) fn read_usual_entry(mut input: Reader<'_>) -> Option<RawEntry> {
     let entry_type = EntryType(enum_number(input.varint_after(0x08)?));
     let mut entry = RawEntry { entry_type, ..RawEntry::default() };
     if input.skip(&[0x10]) {

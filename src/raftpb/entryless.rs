@@ -27,16 +27,30 @@ pub(crate) struct EntrylessMessage {
 /// Returns `None` if the message needs the general decoder.
 #[inline]
 pub(crate) fn read_entryless(mut input: Reader<'_>) -> Option<EntrylessMessage> {
-    let mut head = Head {
+    let head = read_before_entries(&mut input)?;
+    read_behind_entries(input, head)
+}
+
+#[inline(always)]
+pub(super) fn read_before_entries(input: &mut Reader<'_>) -> Option<Head> {
+    Some(Head {
         message_type: MessageType(enum_number(input.varint_after(0x08)?)),
         to: MemberId(input.varint_after(0x10)?),
         from: MemberId(input.varint_after(0x18)?),
         term: input.varint_after(0x20)?,
         log_term: input.varint_after(0x28)?,
         index: input.varint_after(0x30)?,
-        commit: input.varint_after(0x40)?,
         ..Head::default()
-    };
+    })
+}
+
+/// Completes `head` from the rest of a message.
+#[inline(always)]
+pub(super) fn read_behind_entries(
+    mut input: Reader<'_>,
+    mut head: Head,
+) -> Option<EntrylessMessage> {
+    head.commit = input.varint_after(0x40)?;
     // Only a MsgSnap can have an empty snapshot. In all other messages it means no snapshot.
     if input.skip(&NO_SNAPSHOT) && head.message_type == MessageType::SNAP {
         return None;

@@ -53,6 +53,7 @@ mod proto_reader;
 mod raft_message;
 #[cfg(feature = "raft-rs")]
 mod raft_rs;
+mod single_entry;
 mod types;
 #[allow(clippy::indexing_slicing, reason = "it writes bytes of this member")]
 mod varint;
@@ -69,6 +70,7 @@ pub(crate) use entryless::{ENTRYLESS_ROOM, EntrylessMessage, put_entryless, read
 pub(crate) use proto_reader::ProtoReader;
 pub use raft_message::{EntryExtras, EntryRef, Extras, Head, Parts, RaftMessage};
 pub(crate) use raft_message::{Outline, is_bare_link_heartbeat};
+pub(crate) use single_entry::{SINGLE_ENTRY_ROOM, put_single_entry, read_single_entry};
 pub use types::{
     ConfChange, ConfChangeSingle, ConfChangeV2, ConfState, Entries, Entry, HardState, IntoEntries,
     Message, Snapshot, SnapshotMetadata,
