@@ -278,6 +278,11 @@ impl<M: TransportMessage> Transport<M> {
     }
 }
 
+/// After this many answers, their callers run, and their next calls leave. The callee then works while this node takes more answers.
+///
+/// Without a limit, all callers move in one wave, and the two nodes take turns. 32 costs more system calls than it gains.
+const ANSWERS_PER_POLL: usize = 64;
+
 /// Carries the calls of a link. Dropping this ends the link, because the task may be aborted at any time.
 struct LinkTask {
     link: Arc<Link>,
@@ -353,7 +358,7 @@ impl LinkTask {
                 return Poll::Pending;
             }
             let mut has_bytes = false;
-            let read = duplex.read(cx, |input| {
+            let read = duplex.read(cx, ANSWERS_PER_POLL, |input| {
                 has_bytes |= std::mem::replace(&mut known_bytes, input.len()) != input.len();
                 let received = inbox.decode(input, |bytes| {
                     if class_of(bytes) > 1 {
@@ -374,7 +379,11 @@ impl LinkTask {
                 return Poll::Ready(ConnectionError::Replaced);
             }
             let waker = cx.waker();
-            let result = read.and_then(|()| duplex.write(cx, |out| link.encode(out, waker)));
+            let result = read.and_then(|has_more| {
+                let written = duplex.write(cx, |out| link.encode(out, waker));
+                // The answers that have arrived still count. The error comes again after them.
+                written.or_else(|error| has_more.ok_or(error))
+            });
             result.err().map_or(Poll::Pending, Poll::Ready)
         });
         let (Ok(error) | Err(error)) = peer.until_superseded(process, error).await;

@@ -63,22 +63,26 @@ impl Duplex {
     }
 
     /// Reads what has arrived, and lets `decode` take one frame after the other.
+    ///
+    /// Returns whether it has stopped at `frames_max`. It has then woken the task again.
     pub(crate) fn read(
         &mut self,
         cx: &mut Context<'_>,
+        frames_max: usize,
         mut decode: impl FnMut(&mut &[u8]) -> Result<(), NoFrame>,
-    ) -> Result<(), ConnectionError> {
+    ) -> Result<bool, ConnectionError> {
+        let mut frames = 0;
         for reads in 0.. {
             let mut rest = &self.received[..];
-            while !rest.is_empty() {
+            while !rest.is_empty() && frames < frames_max {
                 match decode(&mut rest) {
-                    Ok(()) => {}
+                    Ok(()) => frames += 1,
                     Err(NoFrame::Incomplete) => break,
                     Err(NoFrame::Invalid(why)) => return Err(ConnectionError::InvalidCall(why)),
                 }
             }
             self.received.advance(self.received.len() - rest.len());
-            if reads == SYSTEM_CALLS_PER_POLL {
+            if reads == SYSTEM_CALLS_PER_POLL || frames == frames_max {
                 cx.waker().wake_by_ref();
                 break;
             }
@@ -95,7 +99,7 @@ impl Duplex {
         }
         match self.read_timeout.poll_expired(cx) {
             Poll::Ready(timeout) => Err(ConnectionError::ReadTimeout(timeout)),
-            Poll::Pending => Ok(()),
+            Poll::Pending => Ok(frames == frames_max),
         }
     }
 

@@ -87,7 +87,10 @@ impl<M> Callee<'_, M> {
         }
         let peer = peers.find(self.from);
         self.collect_ordered(cx);
-        duplex.read(cx, |input| self.receive(input, peer.as_ref().map(|peer| &peer.calls)))?;
+        // Take all frames, so that a cancellation that has arrived catches its request.
+        duplex.read(cx, usize::MAX, |input| {
+            self.receive(input, peer.as_ref().map(|peer| &peer.calls))
+        })?;
         if let Some(peer) = peer.filter(|_| take(&mut self.has_request)) {
             peer.record_request();
         }

@@ -113,6 +113,38 @@ async fn ordered_calls_that_begin_together_take_one_write() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn callers_go_on_before_all_answers_are_taken_and_a_failed_write_loses_no_answer() {
+    let (one, mut callee) = member_and_callee();
+    let (answered, answered_at_first) = (Arc::new(Mutex::new(0)), Arc::new(Mutex::new(None)));
+    let count = answered.clone();
+    let sink: Sink = Arc::new(move |_, result| *count.lock().unwrap() += u64::from(result.is_ok()));
+    let to = (MemberId(2), raftwire::GroupId(0));
+    let begin = |token| one.transport.begin_ordered_call(to, "echo", "hi".into(), (&sink, token));
+    let first = call(&one, "echo", "hi".into());
+    callee.head().await;
+    exchange(&mut callee, RESPONSE.as_bytes()).await;
+    let ids = Vec::from_iter((0..200).map(|token| begin(token).unwrap()));
+    exchange(&mut callee, &[]).await;
+
+    let (transport, seen, count) =
+        (one.transport.clone(), answered_at_first.clone(), answered.clone());
+    let sink = sink.clone();
+    tokio::spawn(async move {
+        first.await.unwrap().unwrap();
+        *seen.lock().unwrap() = Some(*count.lock().unwrap());
+        // The callee has gone, so this call cannot be written.
+        transport.begin_ordered_call(to, "echo", "hi".into(), (&sink, 200)).unwrap();
+    });
+    let answer = |id: u64| [&hex(ECHOED)[..1], &id.to_be_bytes(), &hex(ECHOED)[9..]].concat();
+    let answers = Vec::from_iter([1].into_iter().chain(ids).flat_map(answer));
+    callee.0.write_all(&answers).await.unwrap();
+    drop(callee);
+    settle().await;
+    assert!(answered_at_first.lock().unwrap().is_some_and(|count| count < 192));
+    assert_eq!(*answered.lock().unwrap(), 200);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_ordered_call_on_an_older_connection_is_refused() {
     let member = Member::with_peer();
     member.transport.answer_ordered_calls("echo", |call| call.answer(Ok(call.request.clone())));
