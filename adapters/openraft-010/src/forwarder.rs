@@ -5,9 +5,10 @@ use crate::wire::Ten;
 use futures_util::StreamExt;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
+use openraft::metrics::RaftServerMetrics;
 use openraft::raft::{ClientWriteResponse, WriteOption};
 use openraft::storage::RaftStateMachine;
-use openraft::type_config::alias::LogIdOf;
+use openraft::type_config::alias::{LogIdOf, WatchReceiverOf};
 use openraft::{Raft, ReadPolicy};
 use raftwire_openraft_core::BoxError;
 use raftwire_openraft_core::internal::{Answers, BoxFuture, Local, NotWritten, STOPPED, Written};
@@ -15,11 +16,19 @@ use raftwire_openraft_core::internal::{Answers, BoxFuture, Local, NotWritten, ST
 raftwire_openraft_core::define_forwarder!(Ten, RaftTypes);
 
 /// The raft of this node.
-pub(crate) struct Own<C: RaftTypes, S: RaftStateMachine<C>>(pub(crate) Raft<C, S>);
+pub(crate) struct Own<C: RaftTypes, S: RaftStateMachine<C>> {
+    raft: Raft<C, S>,
+    /// Each write reads it, and `Raft::server_metrics` would clone it.
+    server: WatchReceiverOf<C, RaftServerMetrics<C>>,
+}
 
 impl<C: RaftTypes, S: RaftStateMachine<C>> Own<C, S> {
+    pub(crate) fn new(raft: Raft<C, S>) -> Self {
+        Self { server: raft.server_metrics(), raft }
+    }
+
     fn check_running(&self) -> Result<(), NotWritten> {
-        match &self.0.metrics().borrow_watched().running_state {
+        match &self.raft.metrics().borrow_watched().running_state {
             Ok(()) => Ok(()),
             Err(_) => Err(NotWritten::Refused(STOPPED.to_owned())),
         }
@@ -40,11 +49,11 @@ fn not_written<C: RaftTypes>(error: ClientWriteError<C>) -> NotWritten {
 
 impl<C: RaftTypes, S: RaftStateMachine<C>> Local<Ten<C>, C::R> for Own<C, S> {
     fn current_leader(&self) -> Option<C::NodeId> {
-        self.0.server_metrics().borrow_watched().current_leader.clone()
+        self.server.borrow_watched().current_leader.clone()
     }
 
     fn leader<'a>(&'a self, old: Option<&'a C::NodeId>) -> BoxFuture<'a, Option<C::NodeId>> {
-        let mut metrics = self.0.server_metrics();
+        let mut metrics = self.raft.server_metrics();
         Box::pin(async move {
             loop {
                 let leader = metrics.borrow_watched().current_leader.clone();
@@ -59,7 +68,7 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Local<Ten<C>, C::R> for Own<C, S> {
     fn write(&self, command: C::D) -> BoxFuture<'_, Written<LogIdOf<C>, C::R>> {
         Box::pin(async move {
             self.check_running()?;
-            match self.0.client_write(command).await {
+            match self.raft.client_write(command).await {
                 Ok(ClientWriteResponse { log_id, data, .. }) => Ok((log_id, data)),
                 Err(RaftError::APIError(error)) => Err(not_written(error)),
                 Err(fatal) => Err(stopped(fatal)),
@@ -76,7 +85,7 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Local<Ten<C>, C::R> for Own<C, S> {
             let mut left = commands.len();
             let all = async {
                 self.check_running()?;
-                let results = self.0.client_write_many(commands, WriteOption::default());
+                let results = self.raft.client_write_many(commands, WriteOption::default());
                 let mut results = results.await.map_err(stopped)?;
                 while left > 0 {
                     let result = results.next().await.ok_or_else(|| stopped(()))?;
@@ -94,7 +103,7 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Local<Ten<C>, C::R> for Own<C, S> {
 
     fn read(&self) -> BoxFuture<'_, Result<Option<LogIdOf<C>>, BoxError>> {
         Box::pin(async move {
-            match self.0.get_read_linearizer(ReadPolicy::ReadIndex).await {
+            match self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
                 Ok(linearizer) => Ok(Some(linearizer.read_log_id().log_id().clone())),
                 Err(RaftError::APIError(error)) => Err(error.into()),
                 Err(_) => Err(STOPPED.into()),
@@ -105,13 +114,13 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Local<Ten<C>, C::R> for Own<C, S> {
     fn last_log_id(&self) -> BoxFuture<'_, Option<LogIdOf<C>>> {
         Box::pin(async move {
             // This call only makes openraft refresh its metrics. It does so before it answers any call.
-            self.0.is_initialized().await.ok()?;
-            self.0.data_metrics().borrow_watched().last_log.clone()
+            self.raft.is_initialized().await.ok()?;
+            self.raft.data_metrics().borrow_watched().last_log.clone()
         })
     }
 
     fn applied(&self, log_id: Option<LogIdOf<C>>) -> BoxFuture<'_, Option<()>> {
-        let mut metrics = self.0.metrics();
+        let mut metrics = self.raft.metrics();
         Box::pin(async move {
             while metrics.borrow_watched().last_applied < log_id {
                 metrics.changed().await.ok()?;

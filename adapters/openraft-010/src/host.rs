@@ -16,7 +16,7 @@ impl Host {
         let commands = Coder {
             write: None,
             check: None,
-            is_bytes: true,
+            share: Some(|command: &C::D| command.as_ref().clone().into()),
             always_decodes: true,
             encode: |command: &C::D| Ok(command.as_ref().clone()),
             decode: |bytes| Ok(bytes.into()),

@@ -120,7 +120,7 @@ pub use raftwire_openraft_core::Postcard;
 #[cfg(feature = "serde")]
 pub use raftwire_openraft_core::Serde;
 pub use raftwire_openraft_core::{
-    BoxError, Error, ErrorKind, Format, HostConfig, Method, Packing, Prost, Raw, member_of,
-    raise_glibc_thresholds,
+    BoxError, Commands, Error, ErrorKind, Format, HostConfig, Method, Packing, Prost, Raw,
+    member_of, raise_glibc_thresholds,
 };
 pub use types::{NodeAddress, Payload, SnapshotData, member_id};

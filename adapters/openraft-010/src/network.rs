@@ -105,7 +105,7 @@ impl<C: RaftTypes, D: Send + 'static> Network<C, D> {
         S: RaftStateMachine<C>,
         F: Format<C::R>,
     {
-        let local = Arc::new(Own(raft.clone()));
+        let local = Arc::new(Own::new(raft.clone()));
         Forwarder { inner: internal::Forwarder::new(self.link(), local, Coder::of::<F>()) }
     }
 }

@@ -152,7 +152,7 @@ impl<I: NodeId, N: Node> MembershipParts for Membership<I, N> {
 
 impl<M: RaftMembership + OwnType> MembershipParts for M {
     const CODER: Option<Coder<Members<M>>> = Some(Coder {
-        is_bytes: false,
+        share: None,
         // `encode` has checked that.
         always_decodes: true,
         encode: |members| Coder::of::<M::Format>().encode_checked(&members.membership),

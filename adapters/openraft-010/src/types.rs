@@ -46,7 +46,7 @@ impl From<Bytes> for Payload {
 }
 
 impl Format<Payload> for Raw {
-    const IS_BYTES: bool = true;
+    const SHARE: Option<fn(&Payload) -> Payload> = Some(Payload::clone);
 
     fn encode(payload: &Payload) -> Result<Bytes, BoxError> {
         Ok(payload.0.clone())

@@ -46,12 +46,7 @@ impl<C: RaftTypes> Follower<C> {
         match link.read_append(caller.peer, message) {
             Ok(append) if is_heartbeat && unanswered.load(Relaxed) > 0 => {
                 let shared = self.shared.clone();
-                // The future is large, and a spawn would copy it several times.
-                link.spawn(
-                    place,
-                    caller,
-                    Box::pin(async move { shared.answer(caller, append).await }),
-                );
+                link.spawn(place, caller, async move { shared.answer(caller, append).await });
             }
             Ok(append) => {
                 let Some(place) = link.take_place(place, caller) else { return };

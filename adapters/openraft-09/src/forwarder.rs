@@ -4,17 +4,20 @@ use crate::types::RaftTypes;
 use crate::wire::Nine;
 use openraft::error::RaftError;
 use openraft::impls::OneshotResponder;
+use openraft::metrics::RaftServerMetrics;
 use openraft::{LogId, Raft, ServerState};
 use raftwire_openraft_core::BoxError;
 use raftwire_openraft_core::internal::{Answers, BoxFuture, Local, NotWritten, STOPPED, Written};
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 
 raftwire_openraft_core::define_forwarder!(Nine, RaftTypes);
 
 /// The raft of this node.
 pub(crate) struct Own<C: RaftTypes> {
     raft: Raft<C>,
+    /// Each write reads it, and `Raft::server_metrics` would clone it.
+    server: watch::Receiver<RaftServerMetrics<C::NodeId, C::Node>>,
     /// openraft sends heartbeats for each read. So all reads that arrive during one round share the next one.
     rounds_begun: AtomicU64,
     /// The number and the result of the last round that has ended. The read that runs a round holds the lock.
@@ -25,7 +28,12 @@ type Confirmed<I> = Result<Option<LogId<I>>, String>;
 
 impl<C: RaftTypes> Own<C> {
     pub(crate) fn new(raft: Raft<C>) -> Self {
-        Self { raft, rounds_begun: AtomicU64::new(0), last_round: Mutex::new((0, Ok(None))) }
+        Self {
+            server: raft.server_metrics(),
+            raft,
+            rounds_begun: AtomicU64::new(0),
+            last_round: Mutex::new((0, Ok(None))),
+        }
     }
 
     fn check_leading(&self) -> Result<(), NotWritten> {
@@ -51,7 +59,7 @@ fn text<I: openraft::NodeId>(error: RaftError<I, impl ToString>) -> String {
 
 impl<C: RaftTypes<Responder = OneshotResponder<C>>> Local<Nine<C>, C::R> for Own<C> {
     fn current_leader(&self) -> Option<C::NodeId> {
-        self.raft.server_metrics().borrow().current_leader.clone()
+        self.server.borrow().current_leader.clone()
     }
 
     fn leader<'a>(&'a self, old: Option<&'a C::NodeId>) -> BoxFuture<'a, Option<C::NodeId>> {

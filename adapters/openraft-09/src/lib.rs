@@ -122,8 +122,8 @@ pub use raftwire_openraft_core::Postcard;
 #[cfg(feature = "serde")]
 pub use raftwire_openraft_core::Serde;
 pub use raftwire_openraft_core::{
-    BoxError, Error, ErrorKind, Format, HostConfig, Method, Packing, Prost, Raw, member_of,
-    raise_glibc_thresholds,
+    BoxError, Commands, Error, ErrorKind, Format, HostConfig, Method, Packing, Prost, Raw,
+    member_of, raise_glibc_thresholds,
 };
 pub use snapshots::{Chunks, Full, Snapshots};
 pub use types::{NodeAddress, RaftTypes, SnapshotData};

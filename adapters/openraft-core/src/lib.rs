@@ -16,12 +16,14 @@
 //! | `group` | one raft on one host, and the requests that it receives |
 //! | `client` | the requests that a raft sends to one other node |
 //! | `forwarder` | sends writes and reads to the leader |
+//! | `commands` | an entry's data that keeps its encoding |
 //! | `allocator` | tunes glibc for the size of a request |
 //! | `macros` | the items that each adapter defines for itself |
 //!
 //! # Copies
 //!
 //! The adapters replicate a command of type `Bytes` with only the copies of [`raftwire::buf`]. The table lists the other copies.
+//! [`Commands`] are copied when they are created or joined, and are then treated as `Bytes`.
 //! The size limits in the table have no recorded measurement. `tests/shared/allocations.rs` counts the allocations of a write.
 //!
 //! | what is copied | when | why |
@@ -42,6 +44,7 @@
 mod allocator;
 #[doc(hidden)]
 mod client;
+mod commands;
 mod error;
 mod format;
 mod forwarder;
@@ -57,6 +60,7 @@ mod mutex;
 mod wire;
 
 pub use allocator::raise_glibc_thresholds;
+pub use commands::Commands;
 pub use error::{Error, ErrorKind};
 #[cfg(feature = "postcard")]
 pub use format::Postcard;

@@ -12,7 +12,9 @@ use openraft::{
     BasicNode, Config, EmptyNode, Entry, EntryPayload, LogId, Raft, RaftMetrics,
     RaftNetworkFactory, ServerState, Vote,
 };
-use raftwire_openraft_010::{BoxError, Format, GroupId, Host, MemoryLog, Network, Prost, Serde};
+use raftwire_openraft_010::{
+    BoxError, Commands, Format, GroupId, Host, MemoryLog, Network, Prost, Raw, Serde,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -98,6 +100,19 @@ async fn commands_may_be_protobuf_and_ids_and_terms_small() {
     );
     let network = |host: &Host| host.network_with(GroupId(0), Prost);
     runs::<Own>([0, 1, 2, u32::MAX], network, address, Put { value: "blue".into() }).await;
+}
+
+impl From<Commands<Put, Prost>> for Command {
+    fn from(commands: Commands<Put, Prost>) -> Self {
+        commands.decode().unwrap().remove(0).into()
+    }
+}
+
+#[tokio::test]
+async fn commands_may_keep_their_encoding() {
+    openraft::declare_raft_types!(Own: D = Commands<Put, Prost>, R = Option<String>);
+    let command = Commands::new(&Put { value: "blue".into() }).unwrap();
+    runs::<Own>([0, 1, 2, 3], |host| host.network_with(GroupId(0), Raw), address, command).await;
 }
 
 #[tokio::test]

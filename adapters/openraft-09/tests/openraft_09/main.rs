@@ -4,6 +4,7 @@
 
 #[cfg(target_os = "linux")]
 mod distant_snapshots;
+mod encoded;
 mod forwarding;
 mod group_commit;
 mod node;

@@ -9,11 +9,11 @@ use std::fmt::{self, Display};
 
 /// The cause, and the names that lead to its place. The innermost name comes first.
 #[derive(Debug, PartialEq)]
-pub(super) struct Fault(Box<(String, Vec<&'static str>)>);
+pub(crate) struct Fault(Box<(String, Vec<&'static str>)>);
 
 impl Fault {
     #[cold]
-    pub(super) fn new(cause: impl Display) -> Self {
+    pub(crate) fn new(cause: impl Display) -> Self {
         Self(Box::new((cause.to_string(), Vec::new())))
     }
 

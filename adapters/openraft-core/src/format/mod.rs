@@ -17,7 +17,7 @@ mod tests;
 pub use self::postcard::Postcard;
 use crate::error::{Error, ErrorKind};
 use bytes::{Bytes, BytesMut};
-use fault::Fault;
+pub(crate) use fault::Fault;
 pub use protobuf::Prost;
 pub(crate) use spares::{CommandEncoder, SPARES};
 use std::fmt;
@@ -67,13 +67,13 @@ pub trait Format<T> {
     #[doc(hidden)]
     const CHECK: Option<Check<T>> = None;
 
-    /// Whether the value is its own encoding, so that `encode` copies nothing.
+    /// Clones a value that holds its own encoding. Neither this nor `encode` copies any bytes.
     #[doc(hidden)]
-    const IS_BYTES: bool = false;
+    const SHARE: Option<fn(&T) -> T> = None;
 
     /// Whether `decode` accepts every output of `encode`. The sender then skips its trial decoding.
     #[doc(hidden)]
-    const ALWAYS_DECODES: bool = Self::IS_BYTES;
+    const ALWAYS_DECODES: bool = Self::SHARE.is_some();
 }
 
 /// A value that was encoded, and decoded again.
@@ -97,7 +97,7 @@ pub struct Coder<T> {
     pub decode: fn(Bytes) -> Result<T, BoxError>,
     pub write: Option<Write<T>>,
     pub check: Option<Check<T>>,
-    pub is_bytes: bool,
+    pub share: Option<fn(&T) -> T>,
     pub always_decodes: bool,
 }
 
@@ -109,7 +109,7 @@ impl<T> Coder<T> {
             decode: |bytes| F::decode(bytes).map_err(Fault::of_format::<F, T>),
             write: F::WRITE,
             check: F::CHECK,
-            is_bytes: F::IS_BYTES,
+            share: F::SHARE,
             always_decodes: F::ALWAYS_DECODES,
         }
     }
@@ -120,6 +120,9 @@ impl<T> Coder<T> {
     ///
     /// The format cannot carry the command.
     pub fn checked(&self, command: &T) -> Result<T, Error> {
+        if let Some(share) = self.share {
+            return Ok(share(command));
+        }
         SPARES.encoder(*self).check(command).map(|(_, it)| it.copy).map_err(cannot_encode)
     }
 
@@ -154,10 +157,9 @@ impl<T> Coder<T> {
     ///
     /// Returns the copy and its encoded length. Returns `None` if either step fails, or if that length is above `bytes_max`.
     pub(crate) fn for_own_raft(&self, command: &T, bytes_max: usize) -> Option<(T, usize)> {
-        if self.is_bytes {
-            let bytes = (self.encode)(command).ok().filter(|it| it.len() <= bytes_max)?;
-            let length = bytes.len();
-            return Some(((self.decode)(bytes).ok()?, length));
+        if let Some(share) = self.share {
+            let length = (self.encode)(command).ok()?.len();
+            return (length <= bytes_max).then(|| (share(command), length));
         }
         let (bytes, RoundTrip { copy, is_stable, .. }) =
             SPARES.encoder(*self).check(command).ok()?;
@@ -216,7 +218,7 @@ macro_rules! raw {
 }
 
 impl Format<Bytes> for Raw {
-    const IS_BYTES: bool = true;
+    const SHARE: Option<fn(&Bytes) -> Bytes> = Some(Bytes::clone);
 
     fn encode(value: &Bytes) -> Result<Bytes, BoxError> {
         Ok(value.clone())

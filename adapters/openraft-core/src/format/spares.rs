@@ -161,7 +161,7 @@ mod tests {
         encode: |value| Ok(value.clone()),
         decode: Ok,
         check: None,
-        is_bytes: false,
+        share: None,
         always_decodes: true,
         write: Some(|value, buffer| {
             let (first, second) = value.split_at(value.len() / 2);

@@ -86,9 +86,13 @@ pub(super) async fn run<R: Release, T: Send + 'static>(
             }
             continue;
         }
-        let (count, now) = (waiting.len(), Instant::now());
+        let count = waiting.len();
+        shared.claim(&mut waiting);
         let mut commands = Vec::with_capacity(count);
-        commands.extend(waiting.drain(..).filter_map(|it| shared.claim(it, now)));
+        commands.extend(waiting.drain(..).filter_map(|request| match request {
+            Request { owner, copy: Some(copy) } => Some((owner, copy)),
+            Request { owner, copy: None } => shared.copy(owner),
+        }));
         waiting.shrink_to(4 * count);
         count_max = 0;
         if commands.is_empty() {
@@ -133,20 +137,15 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
         }
     }
 
-    /// Returns the command of a request whose caller still waits.
-    fn claim(
-        self: &Arc<Self>,
-        request: Request<R>,
-        now: Instant,
-    ) -> Option<(Owner<R>, Checked<R>)> {
-        let is_wanted = match &request.owner {
-            Owner::Own(number, target) => lock(&self.line).claim(*number, target, now),
-            remote @ Owner::Remote(_) => self.is_wanted(remote),
-        };
-        match is_wanted.then_some(request)? {
-            Request { owner, copy: Some(copy) } => Some((owner, copy)),
-            Request { owner, copy: None } => self.copy(owner),
-        }
+    /// Keeps the requests whose callers still wait.
+    fn claim(&self, requests: &mut Vec<Request<R>>) {
+        // Another node's request goes first, because dropping it takes the lock of its connection.
+        requests.retain(|it| matches!(it.owner, Owner::Own(..)) || self.is_wanted(&it.owner));
+        let (line, now) = (&mut *lock(&self.line), Instant::now());
+        requests.retain(|request| match &request.owner {
+            Owner::Own(number, target) => line.claim(*number, target, now),
+            Owner::Remote(_) => true,
+        });
     }
 
     /// Makes a copy of a command for raft, or refuses the command.

@@ -15,8 +15,9 @@ use crate::wire::release::Release;
 use bytes::Bytes;
 use raftwire::transport::CallErrorKind;
 use raftwire::{GroupId, MemberId};
-use std::collections::BTreeMap;
+use rustc_hash::FxHashMap;
 use std::mem::replace;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -28,9 +29,12 @@ use tokio::time::{Instant, sleep_until};
 const GRACE_MIN: Duration = Duration::from_millis(20);
 const GRACE_MAX: Duration = Duration::from_secs(1);
 
+/// An empty line keeps room for this many writes.
+const KEPT_WRITES_MAX: usize = 1024;
+
 pub(super) struct Line<R: Release, T> {
     /// The writes that have not returned, by their numbers.
-    writes: BTreeMap<u64, Write<R, T>>,
+    writes: FxHashMap<u64, Write<R, T>>,
     last_number: u64,
     target: Option<Arc<Target<R>>>,
     /// The number of the last write that has ended, and may be in a log.
@@ -92,9 +96,9 @@ pub(super) enum Outcome<R: Release, T> {
 pub(super) type Checked<R> = (<R as Release>::Command, usize);
 
 impl<R: Release, T> Line<R, T> {
-    pub(super) const fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
-            writes: BTreeMap::new(),
+            writes: FxHashMap::default(),
             last_number: 0,
             target: None,
             taken: 0,
@@ -106,13 +110,25 @@ impl<R: Release, T> Line<R, T> {
         }
     }
 
-    pub(super) fn poll(&mut self, number: u64, cx: &Context<'_>) -> Poll<()> {
+    /// Removes a write once it has ended.
+    pub(super) fn poll(&mut self, number: u64, cx: &Context<'_>) -> Poll<Outcome<R, T>> {
         let is_open = |it: &&mut Write<R, T>| !matches!(it.state, State::Ended(_));
-        let Some(write) = self.writes.get_mut(&number).filter(is_open) else {
-            return Poll::Ready(());
-        };
-        write.waker = Some(cx.waker().clone());
-        Poll::Pending
+        if let Some(write) = self.writes.get_mut(&number).filter(is_open) {
+            write.waker = Some(cx.waker().clone());
+            return Poll::Pending;
+        }
+        Poll::Ready(match self.remove(number) {
+            Some(Write { state: State::Ended(outcome), .. }) => outcome,
+            _ => Outcome::NotTaken(None),
+        })
+    }
+
+    fn remove(&mut self, number: u64) -> Option<Write<R, T>> {
+        let write = self.writes.remove(&number);
+        if self.writes.is_empty() {
+            self.writes.shrink_to(KEPT_WRITES_MAX);
+        }
+        write
     }
 
     /// Returns whether the intake may pass a write to raft. From then on, the write may be in the log.
@@ -137,8 +153,12 @@ impl<R: Release, T> Line<R, T> {
         self.waiting -= usize::from(matches!(replace(&mut write.state, state), State::Waiting));
     }
 
+    /// Returns the numbers of some writes, oldest first.
     fn numbers(&self, is_wanted: impl Fn(&State<R, T>) -> bool) -> Vec<u64> {
-        Vec::from_iter(self.writes.iter().filter(|it| is_wanted(&it.1.state)).map(|it| *it.0))
+        let mut numbers =
+            Vec::from_iter(self.writes.iter().filter(|it| is_wanted(&it.1.state)).map(|it| *it.0));
+        numbers.sort_unstable();
+        numbers
     }
 
     fn fail_waiting(&mut self, error: &Error) {
@@ -149,18 +169,18 @@ impl<R: Release, T> Line<R, T> {
 
     /// Returns the earliest time at which the waiting writes may go to `leader`.
     fn due(&self, leader: &R::Id) -> Option<Instant> {
-        let mut due =
+        let refused =
             self.refusal.as_ref().filter(|it| it.0 == *leader).map(|it| it.2 + self.pause);
-        let mut grace = (2 * self.latency).clamp(GRACE_MIN, GRACE_MAX);
-        for write in self.writes.values() {
-            if write.state.is_waiting() {
-                // This write can be sent again only if the leader refuses the later writes too. The leader has just answered, so wait longer.
-                grace = GRACE_MAX;
-            } else if write.state.is_under_way() {
-                due = due.max(write.attempt.as_ref().map(|it| it.1 + grace));
-            }
-        }
-        due
+        let waiting = self.writes.iter().filter(|it| it.1.state.is_waiting()).map(|it| it.0).min();
+        let sent = self.writes.iter().filter(|it| it.1.state.is_under_way());
+        let graces = sent.filter_map(|(number, write)| {
+            // An earlier write can be sent again only if the leader refuses this one too. The leader has just answered, so wait longer.
+            let is_behind = waiting.is_some_and(|it| it < number);
+            let grace =
+                if is_behind { GRACE_MAX } else { (2 * self.latency).clamp(GRACE_MIN, GRACE_MAX) };
+            Some(write.attempt.as_ref()?.1 + grace)
+        });
+        graces.max().max(refused)
     }
 }
 
@@ -186,6 +206,7 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
     ) -> (u64, Option<R::Command>) {
         let line = &mut *lock(&self.line);
         let (leader, is_alone) = (self.local.current_leader(), line.writes.is_empty());
+        self.seems_to_lead.store(leader.as_ref().is_some_and(|it| self.is_own(it)), Relaxed);
         line.target.take_if(|target| Some(&target.leader) != leader.as_ref());
         if is_alone {
             (line.refusal, line.pause) = (None, PAUSE_MIN);
@@ -335,7 +356,7 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
     /// Removes a write, whether or not it has ended. Afterwards it is not sent.
     pub(super) fn leave(&self, number: u64) -> Outcome<R, T> {
         let line = &mut *lock(&self.line);
-        let Some(write) = line.writes.remove(&number) else { return Outcome::NotTaken(None) };
+        let Some(write) = line.remove(number) else { return Outcome::NotTaken(None) };
         let is_withdrawn = self.withdraw(number, &write, true);
         line.waiting -= usize::from(write.state.is_waiting());
         line.orphan = line.orphan.max(matches!(write.state, State::InRaft).then_some(number));

@@ -32,7 +32,7 @@ use restart::Restart;
 use std::fmt;
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -120,6 +120,8 @@ struct Shared<R: Release, T> {
     restart: Restart<R>,
     responses: Coder<T>,
     line: Mutex<Line<R, T>>,
+    /// False if this node did not lead at its last write. The next write prepares its command for that case, and works in the other too.
+    seems_to_lead: AtomicBool,
     /// Wakes the task of the line.
     wakes: mpsc::Sender<()>,
     /// Takes the results of the line's calls.
@@ -161,6 +163,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
                 restart: Restart::new(),
                 responses,
                 line: Mutex::new(Line::new()),
+                seems_to_lead: AtomicBool::new(true),
                 wakes,
                 sink: Arc::new(move |number, result| {
                     if let Some(shared) = shared.upgrade() {
@@ -206,7 +209,7 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
         let deadline = start + self.timeout.min(TIMEOUT_MAX);
         let (number, alone) = {
             let Link { host, codec, .. } = &*shared.link;
-            let is_own = shared.leads();
+            let is_own = shared.seems_to_lead.load(Relaxed);
             let copy = is_own.then(|| codec.commands.for_own_raft(&command, host.call_bytes_max));
             let copy = copy.flatten();
             let command = match command {
@@ -222,11 +225,11 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
                 let written = unconstrained(shared.local.write(command)).await;
                 shared.written(number, written);
             }
-            poll_fn(|cx| lock(&shared.line).poll(number, cx)).await;
+            poll_fn(|cx| lock(&shared.line).poll(number, cx)).await
         };
-        let _ = timeout_at(deadline, ended).await;
+        let ended = timeout_at(deadline, ended).await;
         place.1 = None;
-        match shared.leave(number) {
+        match ended.unwrap_or_else(|_| shared.leave(number)) {
             Outcome::Written(log_id, response) => Ok((log_id, response)),
             Outcome::Answered(target, log_id, response) => {
                 match (shared.responses.decode)(detach(response, &shared.responses)) {
@@ -311,7 +314,11 @@ impl<R: Release, T: Send + 'static> Forwarder<R, T> {
 
 impl<R: Release, T: Send + 'static> Shared<R, T> {
     fn leads(&self) -> bool {
-        self.local.current_leader().is_some_and(|it| member(&it) == self.link.own())
+        self.local.current_leader().is_some_and(|it| self.is_own(&it))
+    }
+
+    fn is_own(&self, node: &R::Id) -> bool {
+        member(node) == self.link.own()
     }
 
     /// Encodes a command for another node. Copies the result out of the pooled buffer, which a slow call would otherwise block.
@@ -342,7 +349,7 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
     /// Returns whether a call to `node` would reach this forwarder's raft. The host may have stopped, or have a new network.
     fn answers_for(&self, node: &R::Id) -> bool {
         let Link { host, group, calls, .. } = &*self.link;
-        member(node) == self.link.own()
+        self.is_own(node)
             && lock(&host.groups.all).get(group).is_some_and(|it| Arc::ptr_eq(&it.calls, calls))
     }
 

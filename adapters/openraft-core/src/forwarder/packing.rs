@@ -39,12 +39,14 @@ const PACKED_BYTES_MAX: usize = PACK_BYTES_MAX / 8;
 /// });
 /// ```
 ///
-/// Then pass it to `Forwarder::set_packing`.
+/// Then pass it to `Forwarder::set_packing`. With [`Commands`](crate::Commands), your types need no such variants.
 ///
 /// Apply a pack as one step. A snapshot that has the entry's log id but only some of its commands loses the others.
 pub struct Packing<C, T> {
     pack: fn(Vec<C>) -> C,
     unpack: fn(T, usize) -> Vec<T>,
+    /// Whether a command may join a pack.
+    pub(crate) takes: fn(&C) -> bool,
 }
 
 impl<C, T> Packing<C, T> {
@@ -52,7 +54,7 @@ impl<C, T> Packing<C, T> {
     /// It must return one response per command, in order. Otherwise the callers get an error, although their commands were applied.
     #[must_use]
     pub const fn new(pack: fn(Vec<C>) -> C, unpack: fn(T, usize) -> Vec<T>) -> Self {
-        Self { pack, unpack }
+        Self { pack, unpack, takes: |_| true }
     }
 }
 
@@ -74,8 +76,10 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
             (Vec::with_capacity(commands.len()), VecDeque::with_capacity(commands.len()));
         let mut commands = commands.into_iter();
         while commands.len() > 0 {
-            let count =
-                packing.map_or(1, |_| pack_length(commands.as_slice().iter().map(|it| it.1.1)));
+            let count = packing.map_or(1, |packing| {
+                let next = commands.as_slice().iter().map(|(_, checked)| checked);
+                pack_length(next.take_while(|it| (packing.takes)(&it.0)).map(|it| it.1))
+            });
             let taken = commands.by_ref().take(count).map(|(owner, (command, _))| {
                 all.push_back((owner, count));
                 command
@@ -125,7 +129,7 @@ impl<R: Release, T> Owners<R, T> {
                         return all.into_iter().for_each(|it| reply(Ok((log_id.clone(), it))));
                     }
                     Ok(all) => format!(
-                        "its Packing has returned {} responses for {count} commands",
+                        "its state machine or Packing has returned {} responses for {count} commands",
                         all.len()
                     ),
                     Err(_) => "its Packing has panicked".to_owned(),

@@ -13,6 +13,7 @@ use crate::wire::append::{Append, Encoded, Outcome, Received, Unsendable, next_i
 use crate::wire::recent::Recent;
 use crate::wire::release::Release;
 use crate::wire::{self, Codec, Meta};
+use futures_util::FutureExt;
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::transport::internal::Commits;
 use raftwire::transport::{Event, MessageClass, MessageHandler, SnapshotReader, StreamKind};
@@ -156,7 +157,8 @@ impl<R: Release> Link<R> {
         message_type: MessageType,
         append: Append<'_, R>,
     ) -> Result<Encoded, BoxError> {
-        let last = append.entries.last().filter(|_| !R::data_coder(self.codec.commands).is_bytes);
+        let needs_encoding = R::data_coder(self.codec.commands).share.is_none();
+        let last = append.entries.last().filter(|_| needs_encoding);
         let is_single = append.entries.len() == 1;
         // The lock is held during encoding, so that the task for a second follower waits and then reuses the result.
         let recent = last.map(|last| (lock(&self.recent), last));
@@ -241,7 +243,7 @@ impl<R: Release> Link<R> {
         wire::not_valid(reason)
     }
 
-    /// Runs a task that answers `caller`, or answers that there are too many.
+    /// Runs `task`, which answers `caller`, or answers that there are too many. Heartbeats share one task of the host.
     pub fn spawn(
         &self,
         place: Place,
@@ -249,10 +251,11 @@ impl<R: Release> Link<R> {
         task: impl Future<Output = ()> + Send + 'static,
     ) {
         let Some(permit) = self.take_place(place, caller) else { return };
-        self.host.runtime.spawn(async move {
-            task.await;
-            drop(permit);
-        });
+        let task = task.map(|()| drop(permit));
+        match place {
+            Place::Heartbeat => self.host.heartbeats.run(Box::pin(task)),
+            Place::Append | Place::Vote => drop(self.host.runtime.spawn(task)),
+        }
     }
 
     /// Runs `installation` as a task, and sends its answer. The transport reports no success before that.

@@ -5,7 +5,7 @@ use crate::mutex::lock;
 use bytes::Bytes;
 use raftwire::GroupId;
 use raftwire::transport::Call;
-use std::collections::HashMap;
+use rustc_hash::FxHashMap;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
@@ -55,9 +55,9 @@ impl Group {
 
 #[derive(Default)]
 pub(crate) struct Groups {
-    pub(crate) all: Mutex<HashMap<GroupId, Group>>,
+    pub(crate) all: Mutex<FxHashMap<GroupId, Group>>,
     /// The group for the inbox of each known replica, also of those on other hosts.
-    pub(crate) inboxes: Mutex<HashMap<GroupId, GroupId>>,
+    pub(crate) inboxes: Mutex<FxHashMap<GroupId, GroupId>>,
 }
 
 impl Groups {

@@ -9,6 +9,7 @@ pub(crate) mod directory;
 mod fallback;
 #[doc(hidden)]
 pub(crate) mod groups;
+mod heartbeats;
 pub(crate) mod method;
 mod names;
 
@@ -18,6 +19,7 @@ use config::{HostConfig, adjust};
 use directory::Directory;
 use fallback::Fallback;
 use groups::Groups;
+use heartbeats::Heartbeats;
 use names::Names;
 use raftwire::raftpb::Message;
 use raftwire::transport::{
@@ -46,6 +48,7 @@ pub struct Host {
     pub(crate) directory: Arc<Directory>,
     pub(crate) router: Arc<GroupRouter<Message>>,
     pub(crate) groups: Arc<Groups>,
+    pub(crate) heartbeats: Heartbeats,
     /// Whether a group has an old network.
     pub(crate) is_switching: Arc<AtomicBool>,
     stopped: Arc<Notify>,
@@ -142,6 +145,7 @@ impl Host {
                 })
             }
         });
+        let (heartbeats, answers) = Heartbeats::new();
         let host = Self {
             id,
             url,
@@ -153,11 +157,18 @@ impl Host {
             directory,
             router,
             groups,
+            heartbeats,
             is_switching: Arc::default(),
             stopped: Arc::default(),
         };
         let guard = RemoveOnDrop(host.clone());
-        host.runtime.spawn(async move { guard.wait().await });
+        host.runtime.spawn(async move {
+            tokio::select! {
+                biased;
+                () = guard.wait() => {}
+                () = answers => {}
+            }
+        });
         Ok(host)
     }
 
