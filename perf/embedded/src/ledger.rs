@@ -12,17 +12,21 @@ const PLANTED_SKIP: &str = "RAFTWIRE_PLANTED_SKIP";
 pub(super) struct Ledger {
     applied: Applied,
     skips_first: bool,
+    /// Whether the values come from many groups, which have no order among each other.
+    pub(super) has_groups: bool,
 }
 
 impl Ledger {
     pub(super) fn new(id: u64) -> Self {
         let skips_first = std::env::var(PLANTED_SKIP) == Ok(id.to_string());
-        Self { applied: Applied::default(), skips_first }
+        Self { applied: Applied::default(), skips_first, has_groups: false }
     }
 
     /// Records the value of the entry `index`. A value without a key has the key 0.
     pub(super) fn record(&mut self, index: u64, key: u64, value: &[u8]) {
-        if self.skips_first && self.applied.index == 0 {
+        if self.has_groups {
+            self.record_in_group(key, index, value);
+        } else if self.skips_first && self.applied.index == 0 {
             self.applied.index = index;
         } else {
             self.applied.add(index, key, value);

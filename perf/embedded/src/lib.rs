@@ -46,6 +46,8 @@ pub enum Network {
     Pipelined,
     /// raftwire with commands in the format `Postcard`. Only for openraft 0.9.
     Postcard,
+    /// raftwire with `Commands`, which keep their encoding. Only for openraft 0.9.
+    Encoded,
     Tonic,
     UnaryTonic,
     Json,
@@ -69,6 +71,9 @@ pub enum Kind {
     RaftRs(Network),
     /// raft-rs with this many groups. The first node leads all of them.
     ManyGroups(Network, u32),
+    /// The same for openraft 0.10.
+    OpenraftGroups(Network, u32),
+    Openraft09Groups(Network, u32),
     /// No raft, only its messages, in this many groups. With 0 the transport has no groups.
     Groups(u32),
 }
@@ -134,7 +139,7 @@ pub struct Connect {
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Load {
-    /// How many values are on their way at a time. With 0, the groups of `ManyGroups` are idle, and send only heartbeats.
+    /// How many values are on their way at a time. With 0, many groups are idle, and send only heartbeats.
     pub window: usize,
     pub bytes: u32,
     pub time: Duration,

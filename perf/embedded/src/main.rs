@@ -9,6 +9,7 @@ mod many_groups;
 mod node;
 mod openraft;
 mod openraft_09;
+mod openraft_groups;
 mod openraft_node;
 mod pauses;
 mod plain;
@@ -68,6 +69,12 @@ async fn start(
         Kind::RaftRs(network) => Arc::new(raft_rs::start(id, network, port, ledger)?),
         Kind::ManyGroups(network, count) => {
             Arc::new(many_groups::start(id, network, count, port, ledger)?)
+        }
+        Kind::OpenraftGroups(network, count) => {
+            Arc::new(openraft::start_groups(id, network, count, port, &url, ledger).await?)
+        }
+        Kind::Openraft09Groups(network, count) => {
+            Arc::new(openraft_09::start_groups(id, network, count, port, &url, ledger).await?)
         }
         Kind::Groups(count) => Arc::new(groups::start(id, count, port)?),
     })

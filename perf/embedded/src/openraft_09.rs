@@ -10,7 +10,7 @@ use futures_util::StreamExt;
 use openraft_09::{BasicNode, Config, Entry, EntryPayload, RaftMetrics, SnapshotPolicy};
 use raftwire_embedded::{Commands, Network};
 use raftwire_openraft_09::{
-    Forwarder, GroupId, Host, MemoryLog, Packing, Postcard, Serde, member_of,
+    BoxError, Format, Forwarder, GroupId, Host, MemoryLog, Packing, Postcard, Raw, Serde, member_of,
 };
 use raftwire_services::openraft::{Applies, Synced};
 use raftwire_services::openraft_09::{Answer, Link, Machine, Request, answer, rival};
@@ -19,9 +19,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::ledger::Ledger;
 use crate::node::{Outcome, value};
+use crate::openraft_groups::define_groups;
 use crate::openraft_node::{Recorded, define_node, host_settings};
 use crate::plain::Typed;
-use crate::production::DISK;
+use crate::production::{DISK, Disk};
 use crate::{socket, unary};
 
 openraft_09::declare_raft_types!(Types: D = Command, R = ());
@@ -30,14 +31,44 @@ type Raft = openraft_09::Raft<Types>;
 type Metrics = RaftMetrics<u64, BasicNode>;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-enum Command {
-    Put { key: u64, value: String },
-    Set { key: u64, value: Vec<u8> },
+pub(super) enum Command {
+    Put {
+        key: u64,
+        value: String,
+    },
+    Set {
+        key: u64,
+        value: Vec<u8>,
+    },
     Many(Vec<Self>),
+    /// The contender `Encoded` writes only this variant. With its own type `D`, the program would compile openraft once more.
+    Encoded(Encoded),
 }
 
-const fn pack(commands: Vec<Command>) -> Command {
-    Command::Many(commands)
+type Encoded = raftwire_openraft_09::Commands<Command, Serde>;
+
+/// Treats the variant `Encoded` as the format `Raw` treats its content.
+struct OnlyEncoded;
+
+impl Format<Command> for OnlyEncoded {
+    const SHARE: Option<fn(&Command) -> Command> = Some(Command::clone);
+
+    fn encode(command: &Command) -> Result<Bytes, BoxError> {
+        let Command::Encoded(commands) = command else { return Err("it is not encoded".into()) };
+        Raw::encode(commands)
+    }
+
+    fn decode(bytes: Bytes) -> Result<Command, BoxError> {
+        Raw::decode(bytes).map(Command::Encoded)
+    }
+}
+
+fn pack(commands: Vec<Command>) -> Command {
+    if !matches!(commands[..], [Command::Encoded(_), ..]) {
+        return Command::Many(commands);
+    }
+    let encoded = |it| if let Command::Encoded(it) = it { Some(it) } else { None };
+    Command::Encoded(commands.into_iter().filter_map(encoded).collect())
 }
 
 fn apply(ledger: &mut Ledger, index: u64, command: &Command) {
@@ -45,6 +76,10 @@ fn apply(ledger: &mut Ledger, index: u64, command: &Command) {
         Command::Put { key, value } => ledger.record(index, *key, value.as_bytes()),
         Command::Set { key, value } => ledger.record(index, *key, value),
         Command::Many(all) => all.iter().for_each(|command| apply(ledger, index, command)),
+        Command::Encoded(all) => {
+            let all = all.decode().expect("these bytes were decoded before");
+            all.iter().for_each(|command| apply(ledger, index, command));
+        }
     }
 }
 
@@ -64,7 +99,10 @@ impl Recorded for Entry<Types> {
     }
 }
 
+type Store = (Synced<MemoryLog<Types>, Disk>, Machine<Types, Ledger>);
+
 define_node!();
+define_groups!();
 
 /// The nodes of this process.
 static LOCAL: Mutex<BTreeMap<u64, Raft>> = Mutex::new(BTreeMap::new());
@@ -77,27 +115,19 @@ pub(super) async fn start(
     url: &str,
     ledger: Shared<Ledger>,
 ) -> Outcome<Openraft> {
-    let (config, machine) =
-        (config(id, shape.kept_entries()), Machine::<Types, _>::new(ledger, ()));
-    let log = Synced(MemoryLog::new(), DISK.get().cloned());
-    if let Network::Raftwire | Network::Pipelined | Network::Postcard = network {
+    let config = config(id, shape.kept_entries());
+    let store = (Synced(MemoryLog::new(), DISK.get().cloned()), Machine::new(ledger, ()));
+    if let Network::Raftwire | Network::Pipelined | Network::Postcard | Network::Encoded = network {
         let host = Host::start(host_settings(member_of(&id), url)?, listener)?;
-        let network = match network {
-            Network::Postcard => host.network_with(GroupId(0), Postcard),
-            Network::Pipelined => host.network_with(GroupId(0), Serde).with_pipelined_notices(),
-            _ => host.network_with(GroupId(0), Serde),
-        };
-        let raft = Raft::new(id, config, network.clone(), log, machine).await?;
-        network.serve(&raft);
-        let forwarder = network.forwarder(&raft, Serde);
-        return Ok(Openraft::on_raftwire(id, raft, shape, &host, forwarder));
+        let (raft, forwarder) = ours(id, network, &host, 0, config, store).await?;
+        return Ok(Openraft::on_raftwire(id, raft, shape, network, &host, forwarder));
     }
-    let factory = rival(move |target, url| Client::new(network, target, url));
-    let raft = Raft::new(id, config, factory, log, machine).await?;
+    let raft = on_rival(id, network, None, config, store).await?;
     lock(&LOCAL).insert(id, raft.clone());
     let served = raft.clone();
     if network.is_unary() {
-        unary::serve(network, listener, move |it| answer_unary(served.clone(), network, it))?;
+        let rafts = Arc::<[_]>::from([served]);
+        unary::serve(network, listener, move |it| answer_unary(rafts.clone(), network, it))?;
     } else {
         let mut sockets = socket::accept(listener)?;
         tokio::spawn(async move {
@@ -109,15 +139,54 @@ pub(super) async fn start(
     Ok(Openraft::on_other(id, raft, shape, network))
 }
 
+async fn ours(
+    id: u64,
+    variant: Network,
+    host: &Host,
+    group: u32,
+    config: Arc<Config>,
+    (log, machine): Store,
+) -> Outcome<(Raft, Forwarder<Types>)> {
+    let group = GroupId(group.into());
+    let network = match variant {
+        Network::Postcard => host.network_with(group, Postcard),
+        Network::Encoded => host.network_with(group, OnlyEncoded),
+        Network::Pipelined => host.network_with(group, Serde).with_pipelined_notices(),
+        _ => host.network_with(group, Serde),
+    };
+    let raft = Raft::new(id, config, network.clone(), log, machine).await?;
+    network.serve(&raft);
+    Ok((raft.clone(), network.forwarder(&raft, Serde)))
+}
+
+async fn on_rival(
+    id: u64,
+    network: Network,
+    group: Option<u32>,
+    config: Arc<Config>,
+    (log, machine): Store,
+) -> Outcome<Raft> {
+    let factory = rival(move |target, url| Client::new(network, group, target, url));
+    Ok(Raft::new(id, config, factory, log, machine).await?)
+}
+
 /// Returns a function that makes the command for a key.
-fn commands(load: Load, shape: Commands) -> Outcome<impl Fn(u64) -> Command + Clone> {
+fn commands(
+    load: Load,
+    has_vector: bool,
+    network: Network,
+) -> Outcome<impl Fn(u64) -> Command + Clone> {
     let value = String::from_utf8(value(load).into())?;
     Ok(move |key| {
         let value = value.clone();
-        if shape.has_vector {
+        let command = if has_vector {
             Command::Set { key, value: value.into() }
         } else {
             Command::Put { key, value }
+        };
+        match network {
+            Network::Encoded => Command::Encoded(Encoded::new(&command).expect("Serde carries it")),
+            _ => command,
         }
     })
 }
@@ -130,9 +199,10 @@ async fn serve(raft: Raft, mut socket: Typed) -> Outcome<()> {
     }
 }
 
-async fn answer_unary(raft: Raft, network: Network, request: Bytes) -> Outcome<Bytes> {
-    let request = unary::decode(network, &request)?;
-    unary::encode(network, &answer(&raft, request).await?)
+async fn answer_unary(rafts: Arc<[Raft]>, network: Network, request: Bytes) -> Outcome<Bytes> {
+    let (group, request): (u32, _) = unary::decode(network, &request)?;
+    let raft = rafts.get(group as usize).ok_or("no such group")?;
+    unary::encode(network, &answer(raft, request).await?)
 }
 
 /// The connection on which a follower forwards commands to the leader, one batch at a time.
@@ -141,7 +211,7 @@ struct ToLeader(Client);
 impl ToLeader {
     #[expect(clippy::unused_async, reason = "openraft 0.10 opens a stream here")]
     async fn connect(network: Network, url: &str) -> Outcome<Self> {
-        Ok(Self(Client::new(network, LEADER, url)))
+        Ok(Self(Client::new(network, None, LEADER, url)))
     }
 
     async fn write(&mut self, commands: Vec<Command>) -> Outcome<()> {
@@ -157,9 +227,12 @@ enum Client {
 }
 
 impl Client {
-    fn new(network: Network, target: u64, url: &str) -> Self {
+    fn new(network: Network, group: Option<u32>, target: u64, url: &str) -> Self {
         let client = match network {
             Network::None => lock(&LOCAL).get(&target).cloned().map(Self::Local),
+            _ if let Some(group) = group => {
+                unary::Client::in_group(url, group).ok().map(Self::Unary)
+            }
             _ if network.is_unary() => unary::Client::new(network, url).ok().map(Self::Unary),
             _ => None,
         };
@@ -199,5 +272,5 @@ async fn call(
 
 async fn call_unary(client: &unary::Client, request: Request<Types>) -> Outcome<Answer> {
     let network = client.network();
-    unary::decode(network, &client.call(unary::encode(network, &request)?).await?)
+    unary::decode(network, &client.call(unary::encode(network, &(client.group(), request))?).await?)
 }

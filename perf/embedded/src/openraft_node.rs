@@ -98,7 +98,8 @@ macro_rules! define_node {
 
             fn run(&self, load: Load) -> BoxFuture<'_, Outcome<u64>> {
                 Box::pin(async move {
-                    let (command, end) = (commands(load, self.shape)?, Instant::now() + load.time);
+                    let command = commands(load, self.shape.has_vector, self.network)?;
+                    let end = Instant::now() + load.time;
                     let propose = |_| tokio::spawn(self.propose(command.clone(), load.pause, end));
                     let counts = tokio::select! {
                         counts = try_join_all((0..load.window).map(propose)) => counts?,
@@ -127,6 +128,7 @@ macro_rules! define_node {
                 id: u64,
                 raft: Raft,
                 shape: Commands,
+                network: Network,
                 host: &Host,
                 forwarder: Forwarder<Types>,
             ) -> Self {
@@ -134,7 +136,7 @@ macro_rules! define_node {
                 forwarder.set_packing(shape.are_packed.then_some(packing));
                 let ours =
                     Some((host.transport().clone(), forwarder.with_timeout(ANSWER_TIME_MAX)));
-                Self { ours, ..Self::on_other(id, raft, shape, Network::Raftwire) }
+                Self { ours, ..Self::on_other(id, raft, shape, network) }
             }
 
             fn on_other(id: u64, raft: Raft, shape: Commands, network: Network) -> Self {

@@ -1,6 +1,8 @@
 //! The networks that most services have: one call for each request, with tonic or with JSON over HTTP/1.1.
 
+use std::collections::BTreeMap;
 use std::net::TcpListener;
+use std::sync::Mutex;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -15,6 +17,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use raftwire_embedded::Network;
 use raftwire_embedded::tuned::tuned_endpoint;
 use raftwire_services::grpc::{Format, Json, Postcard, call, reply};
+use raftwire_services::lock;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -32,7 +35,8 @@ pub(super) const ABOUT_JSON: &str = "What the examples of openraft do: one POST 
 
 pub(super) const ABOUT_TONIC: &str = "One unary call of gRPC for each request, on a kept channel, and \
     the next append only after the answer. A request is protobuf for openraft 0.10, and postcard for the \
-    other libraries. For raft-rs, a call has all messages that wait for a node.";
+    other libraries. For raft-rs, a call has all messages that wait for a node. Many groups share one \
+    channel to each node.";
 
 const JSON: &str = "application/json";
 
@@ -45,8 +49,12 @@ pub(super) fn decode<T: DeserializeOwned>(network: Network, bytes: &[u8]) -> Out
     if network == Network::Json { Json::decode(bytes) } else { Postcard::decode(bytes) }
 }
 
+/// The channel that all groups of this process share, for each URL.
+static CHANNELS: Mutex<BTreeMap<String, Channel>> = Mutex::new(BTreeMap::new());
+
 pub(super) enum Client {
-    Tonic(Channel),
+    /// The channel, and the group of the requests.
+    Tonic(Channel, u32),
     Json(String, Box<legacy::Client<Connector, Full<Bytes>>>),
 }
 
@@ -56,19 +64,32 @@ impl Client {
             let pool = legacy::Client::builder(TokioExecutor::new()).build(Connector);
             return Ok(Self::Json(url.to_owned(), pool.into()));
         }
-        Ok(Self::Tonic(tuned_endpoint(url)?.connect_with_connector_lazy(Connector)))
+        Ok(Self::Tonic(tuned_endpoint(url)?.connect_with_connector_lazy(Connector), 0))
+    }
+
+    /// Returns a client of tonic for one of many groups.
+    pub(super) fn in_group(url: &str, group: u32) -> Outcome<Self> {
+        let endpoint = tuned_endpoint(url)?;
+        let mut channels = lock(&CHANNELS);
+        let channel = channels.entry(url.to_owned());
+        let channel = channel.or_insert_with(|| endpoint.connect_with_connector_lazy(Connector));
+        Ok(Self::Tonic(channel.clone(), group))
+    }
+
+    pub(super) const fn group(&self) -> u32 {
+        if let Self::Tonic(_, group) = self { *group } else { 0 }
     }
 
     pub(super) const fn network(&self) -> Network {
         match self {
-            Self::Tonic(_) => Network::UnaryTonic,
+            Self::Tonic(..) => Network::UnaryTonic,
             Self::Json(..) => Network::Json,
         }
     }
 
     pub(super) async fn call(&self, request: Bytes) -> Outcome<Bytes> {
         match self {
-            Self::Tonic(channel) => {
+            Self::Tonic(channel, _) => {
                 let path = PathAndQuery::from_static(grpc::PATH);
                 call(channel.clone(), path, tonic::Request::new(request)).await
             }

@@ -533,10 +533,11 @@ fn measures_both_raft_libraries_on_each_network_and_the_groups() {
     assert!(libraries.starts_with("openraft 0.10.") && libraries.contains(", raft 0."));
     let rows = list(&report, "rows");
     let mut expected = Vec::new();
-    let postcard = "raftwire, postcard";
+    let [postcard, encoded] = ["raftwire, postcard", "raftwire, encoded"];
     let all = [
         "raftwire",
         postcard,
+        encoded,
         "tonic",
         "JSON over HTTP",
         "plain socket",
@@ -544,9 +545,9 @@ fn measures_both_raft_libraries_on_each_network_and_the_groups() {
         "bare raft",
     ];
     for (operation, left_out) in [
-        ("commit with openraft", &[postcard][..]),
+        ("commit with openraft", &[postcard, encoded][..]),
         ("commit with openraft 0.9", &["tonic", "JSON over HTTP", "bare socket"]),
-        ("commit with raft-rs", &[postcard, "JSON over HTTP"]),
+        ("commit with raft-rs", &[postcard, encoded, "JSON over HTTP"]),
     ] {
         let contenders = all.into_iter().filter(|name| !left_out.contains(name));
         expected.extend(contenders.map(|name| [operation, "4 proposers of 65536", name]));
@@ -622,9 +623,24 @@ fn embed_measures_many_groups_beside_a_tonic_that_batches() {
 }
 
 #[test]
+fn embed_measures_many_groups_of_openraft_beside_unary_tonic() {
+    let arguments = ["--openraft-groups=20", "--proposers=8", "--duration=20ms", "--repetitions=1"];
+    let report = measure("embed", &arguments);
+    let inputs = ["20 groups of openraft", "20 groups of openraft 0.9"]
+        .map(|groups| [groups.to_owned(), format!("{groups}, 8 proposers")]);
+    let inputs = inputs.as_flattened().iter();
+    let expected = inputs.flat_map(|input| [[&**input, "raftwire"], [input, "unary tonic"]]);
+    assert_eq!(columns(&report, ["input", "contender"]), Vec::from_iter(expected));
+    for loaded in list(&report, "rows").iter().filter(|it| text(it, "input").ends_with("proposers"))
+    {
+        assert!(expect(loaded, "sent") > 2.0 * 256.0, "{loaded}");
+    }
+}
+
+#[test]
 fn embed_measures_packed_vectors() {
     let report = measure("embed", &["--pack", "--vector", "--proposers=8", "--duration=10ms"]);
-    let all = ["raftwire", "raftwire, postcard", "plain socket", "bare raft"];
+    let all = ["raftwire", "raftwire, postcard", "raftwire, encoded", "plain socket", "bare raft"];
     let expected = all.map(|name| ["8 proposers, vector, packed", name]);
     assert_eq!(columns(&report, ["input", "contender"]), expected);
 }

@@ -33,6 +33,9 @@ pub(super) struct Frame {
     entries: Vec<Entry>,
     #[prost(bool, tag = "5")]
     is_refused: bool,
+    /// Only unary calls have a group.
+    #[prost(uint32, tag = "6")]
+    pub(super) group: u32,
 }
 
 #[derive(Clone, Copy, PartialEq, Message, Serialize, Deserialize)]
@@ -113,7 +116,7 @@ impl Flat for Frame {
             let members = vec![String::new(); u8::try_from(members)?.into()];
             entries.push(Entry { id: Id { term, node, index }, data, members });
         }
-        Ok(Self { vote, log_id, commit, entries, is_refused: is_refused == 1 })
+        Ok(Self { vote, log_id, commit, entries, is_refused: is_refused == 1, group: 0 })
     }
 }
 

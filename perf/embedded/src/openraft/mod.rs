@@ -11,7 +11,7 @@ use openraft::type_config::alias::EntryOf;
 use openraft::{BasicNode, Config, EntryPayload, RaftMetrics, SnapshotPolicy};
 use raftwire_embedded::{Commands, Network};
 use raftwire_openraft_010::{
-    Forwarder, GroupId, Host, MemoryLog, Packing, Payload, Serde, member_id,
+    Forwarder, GroupId, Host, MemoryLog, Packing, Payload, Serde, member_of,
 };
 use raftwire_services::Shared;
 use raftwire_services::openraft::{Applies, Synced};
@@ -19,9 +19,10 @@ use raftwire_services::openraft_010::{Machine, rival};
 
 use crate::ledger::Ledger;
 use crate::node::{Outcome, value};
+use crate::openraft_groups::define_groups;
 use crate::openraft_node::{Recorded, define_node, host_settings};
-use crate::production::DISK;
-use others::{Client, ToLeader};
+use crate::production::{DISK, Disk};
+use others::{Client, ToLeader, answer_unary};
 
 openraft::declare_raft_types!(pub(super) Types: D = Payload, R = ());
 
@@ -29,7 +30,10 @@ type Raft = openraft::Raft<Types, Machine<Types, Ledger>>;
 type Metrics = RaftMetrics<Types>;
 type Command = Payload;
 
+type Store = (Synced<MemoryLog<Types>, Disk>, Machine<Types, Ledger>);
+
 define_node!();
+define_groups!();
 
 pub(super) async fn start(
     id: u64,
@@ -39,20 +43,41 @@ pub(super) async fn start(
     url: &str,
     ledger: Shared<Ledger>,
 ) -> Outcome<Openraft> {
-    let (config, machine) = (config(id, shape.kept_entries()), Machine::new(ledger, ()));
-    let log = Synced(MemoryLog::new(), DISK.get().cloned());
-    if let Network::Raftwire | Network::Pipelined = network {
-        let host = Host::start(host_settings(member_id(id), url)?, listener)?;
-        let network = host.network(GroupId(0));
-        let raft = Raft::new(id, config, network.clone(), log, machine).await?;
-        network.serve(&raft);
-        let forwarder = network.forwarder(&raft, Serde);
-        return Ok(Openraft::on_raftwire(id, raft, shape, &host, forwarder));
+    let config = config(id, shape.kept_entries());
+    let store = (Synced(MemoryLog::new(), DISK.get().cloned()), Machine::new(ledger, ()));
+    if network == Network::Raftwire {
+        let host = Host::start(host_settings(member_of(&id), url)?, listener)?;
+        let (raft, forwarder) = ours(id, network, &host, 0, config, store).await?;
+        return Ok(Openraft::on_raftwire(id, raft, shape, network, &host, forwarder));
     }
-    let factory = rival(move |target, url| Client::new(network, target, url));
-    let raft = Raft::new(id, config, factory, log, machine).await?;
+    let raft = on_rival(id, network, None, config, store).await?;
     others::serve(id, network, raft.clone(), listener)?;
     Ok(Openraft::on_other(id, raft, shape, network))
+}
+
+async fn ours(
+    id: u64,
+    _: Network,
+    host: &Host,
+    group: u32,
+    config: Arc<Config>,
+    (log, machine): Store,
+) -> Outcome<(Raft, Forwarder<Types>)> {
+    let network = host.network(GroupId(group.into()));
+    let raft = Raft::new(id, config, network.clone(), log, machine).await?;
+    network.serve(&raft);
+    Ok((raft.clone(), network.forwarder(&raft, Serde)))
+}
+
+async fn on_rival(
+    id: u64,
+    network: Network,
+    group: Option<u32>,
+    config: Arc<Config>,
+    (log, machine): Store,
+) -> Outcome<Raft> {
+    let factory = rival(move |target, url| Client::new(network, group, target, url));
+    Ok(Raft::new(id, config, factory, log, machine).await?)
 }
 
 impl Recorded for EntryOf<Types> {
@@ -69,7 +94,7 @@ impl Recorded for EntryOf<Types> {
 }
 
 /// Returns a function that makes a command. These commands are bytes, and have no key.
-fn commands(load: Load, _: Commands) -> Outcome<impl Fn(u64) -> Command + Clone> {
+fn commands(load: Load, _: bool, _: Network) -> Outcome<impl Fn(u64) -> Command + Clone> {
     let value = value(load);
     Ok(move |_| Payload(value.clone()))
 }

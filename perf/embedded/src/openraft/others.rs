@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::future::ready;
 use std::net::TcpListener;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
@@ -33,7 +33,8 @@ static LOCAL: Mutex<BTreeMap<u64, Raft>> = Mutex::new(BTreeMap::new());
 pub(super) fn serve(id: u64, network: Network, raft: Raft, listener: TcpListener) -> Outcome<()> {
     lock(&LOCAL).insert(id, raft.clone());
     if network.is_unary() {
-        let answer = move |request| answer_unary(raft.clone(), network, request);
+        let rafts = Arc::<[_]>::from([raft]);
+        let answer = move |request| answer_unary(rafts.clone(), network, request);
         return unary::serve(network, listener, answer);
     }
     let answer = move |frames| stream::once(answer(raft.clone(), frames)).flatten().boxed();
@@ -65,12 +66,17 @@ async fn answer_writes(raft: Raft, frame: Frame) -> Option<Frame> {
     log_ids.iter().all(Option::is_some).then(|| Frame::of_written(log_ids.into_iter().flatten()))
 }
 
-async fn answer_unary(raft: Raft, network: Network, request: Bytes) -> Outcome<Bytes> {
+pub(super) async fn answer_unary(
+    rafts: Arc<[Raft]>,
+    network: Network,
+    request: Bytes,
+) -> Outcome<Bytes> {
     let frame = Frame::read(network, request)?;
+    let raft = rafts.get(frame.group as usize).ok_or("no such group")?;
     let answer = if frame.is_vote_request() {
         Frame::of_ballot(&raft.vote(frame.vote_request()).await?)
     } else if frame.has_writes() {
-        answer_writes(raft, frame).await.ok_or("raft has not committed a batch")?
+        answer_writes(raft.clone(), frame).await.ok_or("raft has not committed a batch")?
     } else {
         Frame::of_result(raft.append_entries(frame.append()).await?)
     };
@@ -78,7 +84,8 @@ async fn answer_unary(raft: Raft, network: Network, request: Bytes) -> Outcome<B
 }
 
 impl unary::Client {
-    async fn ask(&self, request: Frame) -> Outcome<Frame> {
+    async fn ask(&self, mut request: Frame) -> Outcome<Frame> {
+        request.group = self.group();
         Frame::read(self.network(), self.call(request.write(self.network())?).await?)
     }
 }
@@ -144,10 +151,13 @@ pub(super) enum Client {
 }
 
 impl Client {
-    pub(super) fn new(network: Network, target: u64, url: &str) -> Self {
+    pub(super) fn new(network: Network, group: Option<u32>, target: u64, url: &str) -> Self {
         let is_bare = network == Network::BareSocket;
         let client = match network {
             Network::None => lock(&LOCAL).get(&target).cloned().map(Self::Local),
+            _ if let Some(group) = group => {
+                unary::Client::in_group(url, group).ok().map(Self::Unary)
+            }
             _ if network.is_unary() => unary::Client::new(network, url).ok().map(Self::Unary),
             _ => Streams::new(network, url).ok().map(|streams| Self::Streams { streams, is_bare }),
         };

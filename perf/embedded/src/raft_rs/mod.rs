@@ -115,7 +115,7 @@ pub(super) fn start(
     let (sender, mut ours) = (work.clone(), None);
     let (answers, unsent) = outgoing();
     match network {
-        Network::Raftwire | Network::Pipelined | Network::Postcard => {
+        Network::Raftwire | Network::Pipelined | Network::Postcard | Network::Encoded => {
             let mut config = config(MemberId(id), ClusterId(1));
             config.tls = TLS.get().cloned();
             let deliver = move |input| drop(sender.send(Work::Input(input)));

@@ -55,7 +55,10 @@ impl Cluster {
             // A node purges its log only at a snapshot, after each quarter of the kept entries.
             Kind::Openraft(_, it) | Kind::Openraft09(_, it) => it.kept_entries() * 5 / 4,
             Kind::RaftRs(_) => COMPACT_ENTRIES,
-            Kind::ManyGroups(..) | Kind::Groups(_) => 0,
+            Kind::ManyGroups(..)
+            | Kind::OpenraftGroups(..)
+            | Kind::Openraft09Groups(..)
+            | Kind::Groups(_) => 0,
         };
         Ok(Self { name, launched, writer, confirmed, index: 0, full_index })
     }

@@ -13,7 +13,7 @@ use super::distance::Distance;
 use super::error::BenchError;
 use super::process::Contender;
 use super::report::row::{
-    BARE_RAFT, BARE_SOCKET, CPU, CPU_ABOVE_RAFT, FOLLOWER_WRITES, IDLE_GROUPS, IN_GROUPS,
+    BARE_RAFT, BARE_SOCKET, CPU, CPU_ABOVE_RAFT, ENCODED, FOLLOWER_WRITES, IDLE_GROUPS, IN_GROUPS,
     JSON_HTTP, LEADER_WRITES, MANY_GROUPS, MAX, NO_GROUPS, ONE_GROUP, OPENRAFT, OPENRAFT_09, OURS,
     PACKED, PIPELINED, PLAIN_SOCKET, POSTCARD, Part, RAFT_RS, Row, SENT, SHARE_OF_TONIC, TONIC,
     UNARY_TONIC,
@@ -37,10 +37,11 @@ const FILL_TRIALS_MAX: u32 = 4;
 /// At least this many writers fill the logs.
 const FILL_WINDOW: usize = 64;
 
-const NETWORKS: [(&str, Network); 9] = [
+const NETWORKS: [(&str, Network); 10] = [
     (OURS, Network::Raftwire),
     (PIPELINED, Network::Pipelined),
     (POSTCARD, Network::Postcard),
+    (ENCODED, Network::Encoded),
     (TONIC, Network::Tonic),
     (UNARY_TONIC, Network::UnaryTonic),
     (JSON_HTTP, Network::Json),
@@ -68,14 +69,22 @@ pub(crate) fn measure(
             "this load has its logs in memory; --disk needs --service or --production",
         ));
     }
-    if options.many_groups.is_empty() {
+    if !options.has_many_groups() {
         for options in service.iter().chain([options]) {
             measure_commits(&contender, options, plan, report)?;
         }
         measure_sending_in_groups(&contender, options, plan, report)?;
     }
     for &groups in &options.many_groups {
-        measure_many_groups(&contender, groups, options, plan, report)?;
+        measure_many_groups(&contender, (groups, "", Kind::ManyGroups), options, plan, report)?;
+    }
+    for &groups in &options.openraft_groups {
+        let [new, old]: [GroupLoad; 2] = [
+            (groups, " of openraft", Kind::OpenraftGroups),
+            (groups, " of openraft 0.9", Kind::Openraft09Groups),
+        ];
+        measure_many_groups(&contender, new, options, plan, report)?;
+        measure_many_groups(&contender, old, options, plan, report)?;
     }
 
     let others = built.networks.iter().filter_map(|(network, version, about)| {
@@ -142,17 +151,20 @@ fn measure_sending_in_groups(
     add_rows(&mut pairs, IN_GROUPS, &input, load, plan, options.distance(), report)
 }
 
-/// Measures this many groups of raft-rs, idle and then with proposers.
+/// The number of groups, the words after it in the report, and the kind of their nodes.
+type GroupLoad = (u32, &'static str, fn(Network, u32) -> Kind);
+
+/// Measures many groups of one library, idle and then with proposers.
 fn measure_many_groups(
     contender: &Contender,
-    groups: u32,
+    (groups, library, kind): GroupLoad,
     options: &Options,
     plan: Plan,
     report: &mut Report,
 ) -> Result<(), BenchError> {
-    let kinds = NETWORKS.map(|(name, network)| (name, Kind::ManyGroups(network, groups)));
+    let kinds = NETWORKS.map(|(name, network)| (name, kind(network, groups)));
     let (mut clusters, distance) = (start(contender, kinds, options)?, options.distance());
-    let groups = format!("{groups} group{}", if groups == 1 { "" } else { "s" });
+    let groups = format!("{groups} group{}{library}", if groups == 1 { "" } else { "s" });
     let idle = Load { window: 0, bytes: options.bytes, time: plan.budget, pause: None };
     add_rows(&mut clusters, IDLE_GROUPS, &groups, idle, plan, distance, report)?;
     for &proposers in options.proposers() {

@@ -56,6 +56,10 @@ pub(crate) struct Options {
     #[arg(long, value_name = "N,...", value_delimiter = ',', value_parser = clap::value_parser!(u32).range(1..=100_000), conflicts_with_all = ["service", "vector", "pack", "at_follower", "production", "prost", "groups"])]
     pub(super) many_groups: Vec<u32>,
 
+    /// Measure only openraft 0.10 and 0.9 with these numbers of groups, as --many-groups does, beside unary tonic on shared channels
+    #[arg(long, value_name = "N,...", value_delimiter = ',', value_parser = clap::value_parser!(u32).range(1..=10_000), conflicts_with_all = ["service", "vector", "pack", "at_follower", "production", "prost", "groups"])]
+    pub(super) openraft_groups: Vec<u32>,
+
     /// How many groups share the connections
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(super) groups: u32,
@@ -68,17 +72,21 @@ impl Options {
     /// Returns the options of the service's load, if no option has chosen another one.
     pub(super) fn default_service(&self) -> Option<Self> {
         let is_default = self.proposers.is_empty()
-            && self.many_groups.is_empty()
+            && !self.has_many_groups()
             && self.bytes == DEFAULT_BYTES
             && self.distance.is_loopback()
             && self.variations().next().is_none();
         is_default.then(|| Self { service: true, ..self.clone() })
     }
 
+    pub(super) const fn has_many_groups(&self) -> bool {
+        !self.many_groups.is_empty() || !self.openraft_groups.is_empty()
+    }
+
     pub(super) fn proposers(&self) -> &[u16] {
         match &self.proposers[..] {
             [] if self.service => &[64],
-            [] if !self.many_groups.is_empty() => &[256],
+            [] if self.has_many_groups() => &[256],
             [] => &[1, 16, 256],
             given => given,
         }
@@ -112,13 +120,21 @@ impl Options {
     /// Returns whether this library runs on this network.
     pub(super) fn includes(&self, kind: Kind) -> bool {
         use Network::{
-            BareSocket, Json, Pipelined, PlainSocket, Postcard, Raftwire, Tonic, UnaryTonic,
+            BareSocket, Encoded, Json, Pipelined, PlainSocket, Postcard, Raftwire, Tonic,
+            UnaryTonic,
         };
         let (network, missing): (_, &[Network]) = match kind {
-            Kind::Openraft(it, _) if !self.prost && !self.vector => (it, &[Pipelined, Postcard]),
+            Kind::Openraft(it, _) if !self.prost && !self.vector => {
+                (it, &[Pipelined, Postcard, Encoded])
+            }
             Kind::Openraft09(it, _) if !self.prost => (it, &[Tonic, Json, BareSocket]),
-            Kind::RaftRs(it) if !self.vector && !self.pack => (it, &[Pipelined, Postcard, Json]),
+            Kind::RaftRs(it) if !self.vector && !self.pack => {
+                (it, &[Pipelined, Postcard, Encoded, Json])
+            }
             Kind::ManyGroups(it @ (Raftwire | Tonic | Network::None), _) => (it, &[]),
+            Kind::OpenraftGroups(it, _) | Kind::Openraft09Groups(it, _) => {
+                return matches!(it, Raftwire | UnaryTonic);
+            }
             Kind::Groups(_) => return self.variations().next().is_none(),
             _ => return false,
         };

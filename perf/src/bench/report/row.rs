@@ -39,6 +39,7 @@ pub(crate) const COMPRESSING: &str = "raftwire, compressing";
 /// The adapter for openraft 0.9 with `with_pipelined_notices`.
 pub(crate) const PIPELINED: &str = "raftwire, pipelined";
 pub(crate) const POSTCARD: &str = "raftwire, postcard";
+pub(crate) const ENCODED: &str = "raftwire, encoded";
 /// An adapter for openraft with `set_packing`, beside rivals that do not pack.
 pub(crate) const PACKED: &str = "raftwire, packed";
 /// raftwire while it records the phases of commits.

@@ -207,7 +207,7 @@ fn note(part: Part, operation: &str) -> &'static str {
             "For one append of 256 B and its answer, both processes together. The groups alternate."
         }
         _ if operation == IDLE_GROUPS => {
-            "For one group of raft-rs and 100 ms, in which it has two heartbeats and their answers. All three nodes \
+            "For one group and one heartbeat interval: 100 ms with raft-rs, and 500 ms with openraft. All three nodes \
              together. The ticks set the rate."
         }
         Part::Embed => {
