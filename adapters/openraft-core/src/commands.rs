@@ -178,7 +178,8 @@ impl<T, F> fmt::Debug for Commands<T, F> {
 #[cfg(feature = "serde")]
 mod tests {
     use super::*;
-    use crate::{ErrorKind, Serde};
+    use crate::error::ErrorKind;
+    use crate::format::Serde;
     use serde::{Deserialize, Serialize};
 
     type Texts = Commands<String, Raw>;
