@@ -53,6 +53,8 @@ impl<G: Group> Node for Groups<G> {
         Box::pin(async move {
             if load.window == 0 {
                 let intervals = u64::try_from(load.time.as_millis())?.div_ceil(HEARTBEAT_MS);
+                // openraft 0.9 ticks twice in three intervals. A trial must have whole ticks of both releases.
+                let intervals = intervals.next_multiple_of(3);
                 tokio::time::sleep(Duration::from_millis(intervals * HEARTBEAT_MS)).await;
                 return Ok(intervals * self.all.len() as u64);
             }

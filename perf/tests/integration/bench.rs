@@ -578,7 +578,7 @@ fn embed_measures_writers_at_a_follower_with_tls_and_fsync() {
     let options = ["--production", "--at-follower", "--proposers=4", "--duration=10ms"];
     let report = measure("embed", &options);
     let rows = list(&report, "rows");
-    assert_eq!(rows.len(), 10, "{rows:?}");
+    assert_eq!(rows.len(), 11, "{rows:?}");
     for row in rows {
         assert_eq!(row["input"], "4 proposers, at a follower, TLS, fsync, 1ms round trip");
         assert!(expect(row, "relayed") > 2.0 * 256.0, "a value goes to the leader and back: {row}");
@@ -624,7 +624,7 @@ fn embed_measures_many_groups_beside_a_tonic_that_batches() {
 
 #[test]
 fn embed_measures_many_groups_of_openraft_beside_unary_tonic() {
-    let arguments = ["--openraft-groups=20", "--proposers=8", "--duration=20ms", "--repetitions=1"];
+    let arguments = ["--openraft-groups=20", "--proposers=8", "--duration=20ms"];
     let report = measure("embed", &arguments);
     let inputs = ["20 groups of openraft", "20 groups of openraft 0.9"]
         .map(|groups| [groups.to_owned(), format!("{groups}, 8 proposers")]);

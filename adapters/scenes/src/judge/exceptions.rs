@@ -17,7 +17,7 @@ pub(super) struct Case<'a> {
 /// Returns what the cause costs in the figure of a case, if the exception applies.
 type Cost = fn(&Case<'_>) -> Option<f64>;
 
-const EXCEPTIONS: [(&str, Cost); 11] = [
+const EXCEPTIONS: [(&str, Cost); 12] = [
     ("handshakes", handshakes),
     ("redials", redials),
     ("larger log", larger_log),
@@ -28,6 +28,7 @@ const EXCEPTIONS: [(&str, Cost); 11] = [
     ("quick election", quick_election),
     ("deposed leader", deposed_leader),
     ("no queue", no_queue),
+    ("old queue", old_queue),
     ("leader's log", leaders_log),
 ];
 
@@ -193,6 +194,23 @@ fn no_queue(case: &Case<'_>) -> Option<f64> {
     let applies = case.scene.raft == Raft::RaftRs && case.scene.lookup_ms() > 0;
     (applies && case.figure.name == "failed writes" && case.more(|it| it.seen.late_ms) < 0.0)
         .then(|| restarts.sum::<f64>() * case.scene.groups as f64)
+}
+
+/// During a switch, a node sends its proposals to an old leader through tonic, whose queue keeps them during a slow lookup.
+/// On tonic alone the election takes longer, so the node knows no leader yet, and queues nothing.
+fn old_queue(case: &Case<'_>) -> Option<f64> {
+    let Scene { raft, old_nodes, nodes, groups, habit, .. } = case.scene;
+    let (Habit::Repeats { after_ms } | Habit::MovesOn { after_ms }) = habit else { return None };
+    let is_quicker = case.more(|it| it.seen.longest_wait_ms) < 0.0;
+    if *raft != Raft::RaftRs || old_nodes.is_empty() || !is_quicker {
+        return None;
+    }
+    let ms = case.scene.lookup_ms().saturating_sub(*after_ms);
+    match case.figure.name {
+        "late landing" => Some(ms as f64),
+        "old values" => Some((ms * groups) as f64 / (WRITE_INTERVAL_MS * nodes) as f64),
+        _ => None,
+    }
 }
 
 /// A leader of raft-rs appends its own client's write at once. If it loses its term before the commit, the write lands after
