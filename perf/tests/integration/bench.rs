@@ -306,7 +306,7 @@ fn no_network_of_a_library_avoids_the_round_trip() {
     let report =
         measure("embed", &["--round-trip=20ms", "--proposers=1", "--groups=2", "--duration=60ms"]);
     let rows = far_rows(&report);
-    assert_eq!(rows.len(), 16, "all contenders except bare raft");
+    assert_eq!(rows.len(), 17, "all contenders except bare raft");
     for row in rows {
         assert!(expect(row, "round_trips") >= 1.0, "{row}");
         let followers = if row["operation"] == "send in groups" { 1.0 } else { 2.0 };
