@@ -127,7 +127,7 @@ impl Trial {
     }
 }
 
-/// Turns an append into the one that follows it.
+/// Advances the indexes of an append, so that it becomes the next append.
 fn advance(message: &mut Message) {
     let count = message.entries.len() as u64;
     message.index += count;
@@ -170,7 +170,7 @@ fn main() {
         let is_selected = |shape: &Shape| filters.iter().all(|it| shape.to_string().contains(it));
         for shape in SHAPES.into_iter().filter(is_selected) {
             let append = Load::app_entries(shape, 1).measured()[0].clone();
-            // A small message takes about as long as 256 more bytes.
+            // The fixed cost of a message is about that of 256 bytes of payload.
             let count = (trial_bytes / (shape.entries * shape.bytes + 256)) as u64;
             let times = compete(&Trial { append, count, buffer_bytes }, rounds);
             let cells = times.map(|time| format!("{time:>9.2} ({:.2})", time / times[1]));

@@ -169,7 +169,7 @@ impl<M: RaftMessage> Decoder<M> {
     /// Decodes the next frame if it has arrived, and is a valid message with one entry. Otherwise it changes nothing.
     #[inline]
     fn take_single_entry(&mut self, input: &mut BytesMut, slicer: &mut PayloadSlicer) -> Option<M> {
-        // Only the general decoder finds the fields that a type loses.
+        // Only the general decoder detects fields that the type `M` cannot store.
         let is_allowed = M::KEEPS_ETCD_FIELDS && self.config.limits.entries_max > 0;
         let body = self.whole_body(input).filter(|_| is_allowed)?;
         let (count, (head, entry)) = (body.span().end, read_single_entry(body)?);

@@ -43,7 +43,7 @@ pub(crate) fn encode<M: RaftMessage>(
     }
 }
 
-/// Queues a message of `len` bytes that lies in the queue's free memory, behind its length.
+/// Queues a length prefix and a message of `len` bytes. The caller has written both into the queue's free memory.
 #[inline(always)]
 fn commit(len: usize, config: &CodecConfig, queue: &mut WriteQueue) -> Result<(), EncodeError> {
     check_message(len, config)?;

@@ -25,7 +25,7 @@ pub(crate) fn read_single_entry(mut input: Reader<'_>) -> Option<(Head, RawEntry
     message.context.is_none().then_some((message.head, entry))
 }
 
-/// The room that [`put_single_entry`] needs, without the length of the entry's data.
+/// The number of bytes that [`put_single_entry`] needs, in addition to the entry's data.
 pub(crate) const SINGLE_ENTRY_ROOM: usize = 2 * SCALARS_ROOM + ENTRY_PREFIX_BYTES_MAX;
 
 /// Writes a message with one entry and no context to the front of `out`, and returns its length.

@@ -25,7 +25,7 @@ type Failure<C> = Fault<<C as RaftTypeConfig>::NodeId>;
 pub(crate) struct Appends<'a, C: RaftTypes, S> {
     target: &'a Target<Ten<C>>,
     message_type: MessageType,
-    /// Whether the last result for this node was an error, also in an earlier stream.
+    /// Whether the last append to this node failed. The value outlives this stream.
     has_failed: &'a mut bool,
     /// The requests from openraft. This is `None` after their stream has ended.
     input: Option<S>,
@@ -122,8 +122,8 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
         if self.rest.is_some() {
             return self.rest.take_if(|_| self.straggler.poll(self.target, cx).is_ready());
         }
-        // After errors, openraft begins the sleep of its backoff when it is asked for the next request. A success does not end
-        // that sleep. So ask only after the answer.
+        // After an error, polling for the next request starts openraft's backoff sleep. A later success does not cancel that sleep.
+        // So wait for the follower's answer before polling again.
         if *self.has_failed && !self.flight.is_empty() {
             return None;
         }

@@ -18,7 +18,7 @@ raftwire_openraft_core::define_forwarder!(Ten, RaftTypes);
 /// The raft of this node.
 pub(crate) struct Own<C: RaftTypes, S: RaftStateMachine<C>> {
     raft: Raft<C, S>,
-    /// Each write reads it, and `Raft::server_metrics` would clone it.
+    /// Every write reads these metrics. Keeping the receiver saves the clone in `Raft::server_metrics`.
     server: WatchReceiverOf<C, RaftServerMetrics<C>>,
 }
 

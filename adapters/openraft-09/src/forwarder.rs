@@ -16,7 +16,7 @@ raftwire_openraft_core::define_forwarder!(Nine, RaftTypes);
 /// The raft of this node.
 pub(crate) struct Own<C: RaftTypes> {
     raft: Raft<C>,
-    /// Each write reads it, and `Raft::server_metrics` would clone it.
+    /// Every write reads these metrics. Keeping the receiver saves the clone in `Raft::server_metrics`.
     server: watch::Receiver<RaftServerMetrics<C::NodeId, C::Node>>,
     /// openraft sends heartbeats for each read. So all reads that arrive during one round share the next one.
     rounds_begun: AtomicU64,

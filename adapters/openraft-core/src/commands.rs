@@ -8,10 +8,10 @@ use prost::encoding::{decode_varint, encode_varint, encoded_len_varint};
 use std::marker::PhantomData;
 use std::{fmt, io};
 
-/// The data of an entry: a list of commands of type `T`, encoded in the format `F`. Take it as `D` in openraft's types.
+/// The data of an entry: a list of commands of type `T`, encoded in the format `F`. Use it as `D` in openraft's types.
 ///
-/// [`new`](Self::new) encodes and checks a command once. Those bytes then serve the log and all followers, and a clone copies nothing.
-/// Each node applies what it [decodes](Self::decode) from the same bytes. So nodes with the same type `T` do not differ, whatever the format loses.
+/// [`new`](Self::new) encodes and checks a command once. The log and all followers get the same encoded bytes. Cloning does not copy them.
+/// Every node [decodes](Self::decode) those bytes before it applies the command. So nodes with the same type `T` agree, even if the format loses data.
 /// A node still refuses an entry that it cannot decode, before the entry reaches its log.
 ///
 /// ```
@@ -48,7 +48,7 @@ impl<T, F: Format<T>> Commands<T, F> {
     ///
     /// The format cannot carry the command, or it would arrive changed. The kind is `Invalid`.
     pub fn new(command: &T) -> Result<Self, Error> {
-        // This occupies a pooled buffer, which a log must not keep.
+        // The encoding is in a pooled buffer. Copy it, so that the log does not keep that buffer alive.
         let encoded = Coder::of::<F>().for_leader(command)?;
         let length = encoded.len() as u64;
         let mut bytes = Vec::with_capacity(encoded_len_varint(length) + encoded.len());
@@ -61,7 +61,7 @@ impl<T, F: Format<T>> Commands<T, F> {
     ///
     /// # Errors
     ///
-    /// The format refuses bytes that it has accepted before. Stop the node then, as after an error of its log.
+    /// The format fails to decode bytes that it accepted earlier. Treat this like a storage error, and stop the node.
     pub fn decode(&self) -> io::Result<Vec<T>> {
         let commands = self.each().collect::<Result<_, _>>();
         commands.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
@@ -73,9 +73,10 @@ impl<T, F: Format<T>> Commands<T, F> {
 }
 
 impl<T, F> Commands<T, F> {
-    /// Returns the argument for `Forwarder::set_packing`, if the state machine returns one response for each command.
+    /// Returns a [`Packing`] to pass to `Forwarder::set_packing`.
     ///
-    /// A write that has several commands already gets an entry of its own.
+    /// The state machine must return one response for each command.
+    /// Only writes with exactly one command are packed. Any other write gets its own entry.
     #[must_use]
     pub const fn packing<R>() -> Packing<Self, Vec<R>> {
         let unpack = |all: Vec<R>, _| all.into_iter().map(|response| vec![response]).collect();
@@ -161,7 +162,7 @@ impl<T, F> PartialEq for Commands<T, F> {
 
 impl<T, F> Eq for Commands<T, F> {}
 
-/// Shows only the length, because openraft logs it.
+/// Shows only the length, because openraft writes this text to its log output.
 impl<T, F> fmt::Display for Commands<T, F> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} bytes", self.bytes.len())

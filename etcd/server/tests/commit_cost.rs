@@ -69,8 +69,8 @@ async fn run() {
 /// Returns the allocations of all members and the fsyncs of the leader for each commit of
 /// `proposers` clients.
 ///
-/// The commits are divided into `rounds`, and the round with the fewest allocations counts. Each commit of a database allocates too.
-/// Those follow the clock, so a busy machine has more of them for each put.
+/// The puts run in several rounds, and only the round with the fewest allocations counts.
+/// The database also allocates when it commits, which it does on a timer. On a busy machine, that adds more allocations per put.
 async fn cost(leader: &Server, keys: &Arc<[Bytes]>, proposers: u64, rounds: u64) -> (f64, f64) {
     put_all(leader, keys, proposers, WARM_UP).await;
     let (syncs, mut fewest) = (leader.node.syncs(), f64::MAX);

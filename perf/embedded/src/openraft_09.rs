@@ -41,13 +41,13 @@ pub(super) enum Command {
         value: Vec<u8>,
     },
     Many(Vec<Self>),
-    /// The contender `Encoded` writes only this variant. With its own type `D`, the program would compile openraft once more.
+    /// The contender `Encoded` writes only this variant. A separate type `D` would make the build compile openraft again.
     Encoded(Encoded),
 }
 
 type Encoded = raftwire_openraft_09::Commands<Command, Serde>;
 
-/// Treats the variant `Encoded` as the format `Raw` treats its content.
+/// A format that accepts only `Command::Encoded`, and passes its bytes on unchanged.
 struct OnlyEncoded;
 
 impl Format<Command> for OnlyEncoded {

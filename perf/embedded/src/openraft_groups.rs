@@ -10,10 +10,10 @@ use raftwire_embedded::{LEADER, Load, Ticks};
 
 use crate::node::{Node, Outcome, record_latency};
 
-/// With raft-rs's 100 ms, the heartbeats of 1000 groups would take unary tonic more than two cores.
+/// The heartbeat interval. At 100 ms, unary tonic would need more than two cores for the heartbeats of 1000 groups.
 pub(super) const HEARTBEAT_MS: u64 = 500;
 
-/// No lease ends while the ticks are off.
+/// The election timeout. It is so long that no leader lease expires while the ticks are off.
 pub(super) const ELECTION_MS: u64 = 3_600_000;
 
 /// One raft of either release.
@@ -34,7 +34,7 @@ pub(super) trait Group: Send + Sync + 'static {
 pub(super) struct Groups<G> {
     pub(super) id: u64,
     pub(super) all: Arc<[G]>,
-    /// Only the contender `raftwire` has one.
+    /// This is `None` for the rival networks.
     pub(super) transport: Option<Transport<Message>>,
 }
 
@@ -53,7 +53,7 @@ impl<G: Group> Node for Groups<G> {
         Box::pin(async move {
             if load.window == 0 {
                 let intervals = u64::try_from(load.time.as_millis())?.div_ceil(HEARTBEAT_MS);
-                // openraft 0.9 ticks twice in three intervals. A trial must have whole ticks of both releases.
+                // openraft 0.9 ticks twice in three intervals. Round up, so that a trial has a whole number of ticks in both releases.
                 let intervals = intervals.next_multiple_of(3);
                 tokio::time::sleep(Duration::from_millis(intervals * HEARTBEAT_MS)).await;
                 return Ok(intervals * self.all.len() as u64);

@@ -278,9 +278,10 @@ impl<M: TransportMessage> Transport<M> {
     }
 }
 
-/// After this many answers, their callers run, and their next calls leave. The callee then works while this node takes more answers.
+/// The task yields after it has read this many answers.
 ///
-/// Without a limit, all callers move in one wave, and the two nodes take turns. 32 costs more system calls than it gains.
+/// The woken callers can then send their next calls, so that both nodes work at the same time.
+/// Without a limit, each node is idle while the other works. A limit of 32 was slower, because it needs more system calls.
 const ANSWERS_PER_POLL: usize = 64;
 
 /// Carries the calls of a link. Dropping this ends the link, because the task may be aborted at any time.
@@ -381,7 +382,7 @@ impl LinkTask {
             let waker = cx.waker();
             let result = read.and_then(|has_more| {
                 let written = duplex.write(cx, |out| link.encode(out, waker));
-                // The answers that have arrived still count. The error comes again after them.
+                // Ignore a write error until all received answers are delivered. A later poll fails again.
                 written.or_else(|error| has_more.ok_or(error))
             });
             result.err().map_or(Poll::Pending, Poll::Ready)

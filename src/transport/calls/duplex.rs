@@ -64,7 +64,7 @@ impl Duplex {
 
     /// Reads what has arrived, and lets `decode` take one frame after the other.
     ///
-    /// Returns whether it has stopped at `frames_max`. It has then woken the task again.
+    /// Returns `true` if it stopped after `frames_max` frames. In that case it wakes the task, so that reading continues.
     pub(crate) fn read(
         &mut self,
         cx: &mut Context<'_>,

@@ -87,7 +87,7 @@ impl<M> Callee<'_, M> {
         }
         let peer = peers.find(self.from);
         self.collect_ordered(cx);
-        // Take all frames, so that a cancellation that has arrived catches its request.
+        // Read all received frames first. A request then does not start if its cancellation has already arrived.
         duplex.read(cx, usize::MAX, |input| {
             self.receive(input, peer.as_ref().map(|peer| &peer.calls))
         })?;

@@ -204,7 +204,7 @@ async fn answers_to_a_successor_do_not_take_the_duplex_connection_of_the_dead_ho
     names.network.blackhole();
     of_old.blackhole();
     let new = names.start(2, 2, &of_new);
-    // The successor pushes its streams after a second. The dead ones would time out only after five.
+    // The new process opens its streams after 1 s. The streams of the dead process time out only after 5 s.
     sleep(ms(2000)).await;
     one.send_and_settle(&[control(MessageType::APP_RESP, 1, 2, 0)]).await;
     assert_eq!(new.recorder.messages().len(), 1);

@@ -109,7 +109,7 @@ pub(crate) fn within(ms: u64) -> RPCOption {
     RPCOption::new(Duration::from_millis(ms))
 }
 
-/// openraft would begin the sleep of its backoff when it is asked for the second request.
+/// Polling for a second request would start openraft's backoff sleep.
 #[tokio::test]
 async fn after_an_error_only_one_request_is_taken_until_a_success() {
     let (mut client, mut follower) = connect().await;

@@ -67,7 +67,9 @@ pub trait Format<T> {
     #[doc(hidden)]
     const CHECK: Option<Check<T>> = None;
 
-    /// Clones a value that holds its own encoding. Neither this nor `encode` copies any bytes.
+    /// A cheap clone function, for types that already store their encoded bytes.
+    ///
+    /// If it is set, `encode` must not copy bytes either.
     #[doc(hidden)]
     const SHARE: Option<fn(&T) -> T> = None;
 

@@ -139,7 +139,7 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
 
     /// Keeps the requests whose callers still wait.
     fn claim(&self, requests: &mut Vec<Request<R>>) {
-        // Another node's request goes first, because dropping it takes the lock of its connection.
+        // Filter the requests from other nodes before locking the line. Dropping such a request locks its connection.
         requests.retain(|it| matches!(it.owner, Owner::Own(..)) || self.is_wanted(&it.owner));
         let (line, now) = (&mut *lock(&self.line), Instant::now());
         requests.retain(|request| match &request.owner {

@@ -29,7 +29,7 @@ use tokio::time::{Instant, sleep_until};
 const GRACE_MIN: Duration = Duration::from_millis(20);
 const GRACE_MAX: Duration = Duration::from_secs(1);
 
-/// An empty line keeps room for this many writes.
+/// When the last write ends, the table of writes shrinks to this capacity.
 const KEPT_WRITES_MAX: usize = 1024;
 
 pub(super) struct Line<R: Release, T> {
@@ -153,7 +153,7 @@ impl<R: Release, T> Line<R, T> {
         self.waiting -= usize::from(matches!(replace(&mut write.state, state), State::Waiting));
     }
 
-    /// Returns the numbers of some writes, oldest first.
+    /// Returns the numbers of the writes whose state matches, oldest first.
     fn numbers(&self, is_wanted: impl Fn(&State<R, T>) -> bool) -> Vec<u64> {
         let mut numbers =
             Vec::from_iter(self.writes.iter().filter(|it| is_wanted(&it.1.state)).map(|it| *it.0));
@@ -174,7 +174,8 @@ impl<R: Release, T> Line<R, T> {
         let waiting = self.writes.iter().filter(|it| it.1.state.is_waiting()).map(|it| it.0).min();
         let sent = self.writes.iter().filter(|it| it.1.state.is_under_way());
         let graces = sent.filter_map(|(number, write)| {
-            // An earlier write can be sent again only if the leader refuses this one too. The leader has just answered, so wait longer.
+            // To keep the order, an older waiting write can be resent only after the leader has refused this write too.
+            // The leader has just answered and is probably alive, so allow more time for its answer.
             let is_behind = waiting.is_some_and(|it| it < number);
             let grace =
                 if is_behind { GRACE_MAX } else { (2 * self.latency).clamp(GRACE_MIN, GRACE_MAX) };

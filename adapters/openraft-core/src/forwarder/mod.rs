@@ -120,7 +120,9 @@ struct Shared<R: Release, T> {
     restart: Restart<R>,
     responses: Coder<T>,
     line: Mutex<Line<R, T>>,
-    /// False if this node did not lead at its last write. The next write prepares its command for that case, and works in the other too.
+    /// Whether this node was the leader at its last write.
+    ///
+    /// The next write uses this as a hint for preparing its command. A wrong hint only costs time.
     seems_to_lead: AtomicBool,
     /// Wakes the task of the line.
     wakes: mpsc::Sender<()>,

@@ -243,7 +243,9 @@ impl<R: Release> Link<R> {
         wire::not_valid(reason)
     }
 
-    /// Runs `task`, which answers `caller`, or answers that there are too many. Heartbeats share one task of the host.
+    /// Runs `task`, which answers `caller`. If too many requests are open, refuses this request instead.
+    ///
+    /// All heartbeats of a host run in one tokio task.
     pub fn spawn(
         &self,
         place: Place,

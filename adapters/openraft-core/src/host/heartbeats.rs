@@ -1,4 +1,4 @@
-//! One task of a host waits for the answers to the heartbeats of all its groups.
+//! Answers the heartbeats of all groups of a host in one task.
 
 use super::groups::BoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
@@ -6,20 +6,20 @@ use std::panic::AssertUnwindSafe;
 use tokio::sync::mpsc;
 use tokio::task::unconstrained;
 
-/// The channel needs no limit, because each heartbeat holds one of its group's places.
+/// The channel can be unbounded, because each group limits its number of open heartbeats.
 #[derive(Clone, Debug)]
 pub(crate) struct Heartbeats(mpsc::UnboundedSender<BoxFuture<'static, ()>>);
 
 impl Heartbeats {
-    /// Also returns the future that runs all answers. Dropping it ends them.
+    /// Returns the queue, and the future that runs the queued futures. Dropping that future cancels them.
     pub(super) fn new() -> (Self, impl Future<Output = ()>) {
         let (sender, mut queued) = mpsc::unbounded_channel::<BoxFuture<'static, ()>>();
-        // A panic in the code of a user's type must not end the other answers.
-        // If they shared tokio's budget, each poll of the task would visit all ready answers, and finish only a few.
+        // Catch panics from user code, so that the task keeps answering the other heartbeats.
+        // Turn off tokio's cooperative budget. With it, each poll would visit all ready futures and finish only a few.
         let run = |answer: BoxFuture<'static, ()>| {
             AssertUnwindSafe(unconstrained(answer)).catch_unwind().map(drop)
         };
-        // The answers run side by side, so that a group with a slow disk delays no other.
+        // The futures run concurrently, so that a group with a slow disk does not delay other groups.
         (
             Self(sender),
             stream::poll_fn(move |cx| queued.poll_recv(cx)).for_each_concurrent(None, run),
@@ -27,7 +27,7 @@ impl Heartbeats {
     }
 
     pub(crate) fn run(&self, answer: BoxFuture<'static, ()>) {
-        // The host has stopped if this fails.
+        // Sending fails only after the host has stopped.
         let _ = self.0.send(answer);
     }
 }

@@ -106,8 +106,8 @@ fn busy_link(case: &Case<'_>) -> Option<f64> {
     }
 }
 
-/// The writes of a node keep their order, so a small one waits while a larger one crosses the link to the leader.
-/// Under openraft, tonic has a call for each write, and lets the small one overtake.
+/// raftwire keeps a node's writes in order. So a small write waits until an earlier large write has reached the leader.
+/// With openraft, tonic makes a separate call for each write, so the small write can overtake.
 fn in_order(case: &Case<'_>) -> Option<f64> {
     let forwarded = case.scene.events.iter().map(|event| match *event {
         Event::LargeEntries { at: Who::Follower(_), count, bytes } => {

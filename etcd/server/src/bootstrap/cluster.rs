@@ -36,7 +36,7 @@ use tracing::{info, warn};
 
 /// How long a member may take to list the others, as in etcd.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
-/// How long a joining member asks again while a member may be hanging. A wrong address then still ends in an error.
+/// How long a joining member retries after timeouts. The limit makes a wrong address end in an error.
 const HANG_TIME_MAX: Duration = Duration::from_mins(2);
 /// How long a founder may take, as in etcd.
 const FOUNDER_ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
@@ -269,7 +269,7 @@ async fn join(config: &Config, client: &PeerClient) -> Result<Cluster, ClusterEr
 
 /// Asks one listed member after the other. Warns about each one that does not answer.
 ///
-/// A member whose log hangs answers nothing at its peer port. So after a timeout, all are asked again.
+/// A member does not answer on its peer port while a write to its log hangs. So a timeout starts another round of requests.
 async fn ask_until_answered(
     config: &Config,
     Founders { own, others, names }: &Founders,

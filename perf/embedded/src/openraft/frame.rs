@@ -33,7 +33,7 @@ pub(super) struct Frame {
     entries: Vec<Entry>,
     #[prost(bool, tag = "5")]
     is_refused: bool,
-    /// Only unary calls have a group.
+    /// The raft group. Only unary calls set it.
     #[prost(uint32, tag = "6")]
     pub(super) group: u32,
 }

@@ -172,7 +172,8 @@ impl Stream for Queue {
             ready!(queued.poll_recv_many(context, &mut taken, BATCH_MESSAGES_MAX));
             *next = taken.into_iter();
         }
-        // All messages of a run have the same size. The receiver could not begin a larger batch before its end has arrived.
+        // Limit the batch size, because the receiver decodes a batch only after all of it has arrived.
+        // All messages of a run have the same size, so the first one gives the count.
         let count = next
             .as_slice()
             .first()

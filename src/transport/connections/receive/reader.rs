@@ -158,7 +158,7 @@ impl<M: TransportMessage> StreamReader<M> {
         let pushes = peer.contact().opened(Role::Pushed, *kind);
         let moved = |peer: &Peer| {
             let contact = peer.contact();
-            // A successor has taken over both directions. A duplex connection to the dead process would swallow its answers.
+            // A new process of the peer has opened its own streams. Answers to it would be lost on the old process's duplex connection.
             let is_taken_over =
                 contact.opened(Role::Pushed, *kind) != pushes && contact.is_contested(process);
             (contact.has_left(at) || contact.is_superseded(process) || is_taken_over)
