@@ -99,8 +99,6 @@ impl Recorded for Entry<Types> {
     }
 }
 
-type Store = (Synced<MemoryLog<Types>, Disk>, Machine<Types, Ledger>);
-
 define_node!();
 define_groups!();
 
@@ -157,17 +155,6 @@ async fn ours(
     let raft = Raft::new(id, config, network.clone(), log, machine).await?;
     network.serve(&raft);
     Ok((raft.clone(), network.forwarder(&raft, Serde)))
-}
-
-async fn on_rival(
-    id: u64,
-    network: Network,
-    group: Option<u32>,
-    config: Arc<Config>,
-    (log, machine): Store,
-) -> Outcome<Raft> {
-    let factory = rival(move |target, url| Client::new(network, group, target, url));
-    Ok(Raft::new(id, config, factory, log, machine).await?)
 }
 
 /// Returns a function that makes the command for a key.

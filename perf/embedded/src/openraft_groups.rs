@@ -87,7 +87,7 @@ async fn write<G: Group>(groups: Arc<[G]>, load: Load, end: Instant) -> Outcome<
     Ok(count)
 }
 
-/// Defines `start_groups`. The module needs what `define_node` needs, and `ours`, `on_rival` and `answer_unary`.
+/// Defines `start_groups`. The module needs what `define_node` needs, and also `ours` and `answer_unary`.
 macro_rules! define_groups {
     () => {
         use $crate::openraft_groups::{self, Group, Groups};

@@ -40,7 +40,7 @@ impl<E: Recorded> Disk<E> for production::Disk {
     }
 }
 
-/// Defines `config` and the node `Openraft`. The module needs `commands`, `pack`, `ToLeader`, and the names of its release.
+/// Defines `config`, `on_rival` and the node `Openraft`. The module needs `commands`, `pack`, `Client`, `ToLeader`, and the names of its release.
 macro_rules! define_node {
     () => {
         use futures_util::future::{BoxFuture, try_join_all};
@@ -51,6 +51,20 @@ macro_rules! define_node {
         use $crate::node::{HEARTBEAT_MS, Node, record_latency, streams_open};
         use $crate::openraft_node::{ELECTION_MS, PURGE_PAUSE};
         use $crate::{batcher::Batcher, pauses::after_pause, production::peer_url};
+
+        type Store = (Synced<MemoryLog<Types>, Disk>, Machine<Types, Ledger>);
+
+        /// Starts a raft on a rival network.
+        async fn on_rival(
+            id: u64,
+            network: Network,
+            group: Option<u32>,
+            config: Arc<Config>,
+            (log, machine): Store,
+        ) -> Outcome<Raft> {
+            let factory = rival(move |target, url| Client::new(network, group, target, url));
+            Ok(Raft::new(id, config, factory, log, machine).await?)
+        }
 
         pub(super) struct Openraft {
             id: u64,

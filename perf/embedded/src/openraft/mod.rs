@@ -30,8 +30,6 @@ type Raft = openraft::Raft<Types, Machine<Types, Ledger>>;
 type Metrics = RaftMetrics<Types>;
 type Command = Payload;
 
-type Store = (Synced<MemoryLog<Types>, Disk>, Machine<Types, Ledger>);
-
 define_node!();
 define_groups!();
 
@@ -67,17 +65,6 @@ async fn ours(
     let raft = Raft::new(id, config, network.clone(), log, machine).await?;
     network.serve(&raft);
     Ok((raft.clone(), network.forwarder(&raft, Serde)))
-}
-
-async fn on_rival(
-    id: u64,
-    network: Network,
-    group: Option<u32>,
-    config: Arc<Config>,
-    (log, machine): Store,
-) -> Outcome<Raft> {
-    let factory = rival(move |target, url| Client::new(network, group, target, url));
-    Ok(Raft::new(id, config, factory, log, machine).await?)
 }
 
 impl Recorded for EntryOf<Types> {
