@@ -153,6 +153,8 @@ fn survives_encoding(
                 EncodeErrorKind::NoField { dialect, .. } => {
                     !dialect.has_vote() && (message.vote.0 != 0 || !message.responses.is_empty())
                 }
+                // Another dialect writes fields that are 0, so a message with nothing else can arrive.
+                EncodeErrorKind::Empty => written(message, config.dialect) == Message::default(),
                 // As on the message stream, only the encoder checks the entries of a whole `MsgApp`.
                 _ => (frame.kind, message.message_type) == (FrameKind::Message, MessageType::APP),
             };
