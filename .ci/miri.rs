@@ -4,7 +4,7 @@
 
 #[path = "../perf/count/src/allocator.rs"]
 mod count;
-#[path = "../etcd/testkit/src/allocator.rs"]
+#[path = "../tests/testkit/src/allocator.rs"]
 mod testkit;
 
 #[cfg(feature = "count")]

@@ -3,7 +3,7 @@
 //! `raftwire::fuzzing` has the bodies of most targets. `TABLES` names the other places.
 
 // As a dependency, the test kit would bring etcd's storage into each target.
-#[path = "../../etcd/testkit/src/allocator.rs"]
+#[path = "../../tests/testkit/src/allocator.rs"]
 #[allow(dead_code, reason = "the targets read only the peak")]
 mod allocator;
 mod mutator;

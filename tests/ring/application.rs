@@ -3,7 +3,7 @@
 //! `.ci/run provider` builds it outside the workspace, whose tests have aws-lc-rs.
 
 #[expect(dead_code, reason = "other tests use the rest")]
-#[path = "../../etcd/testkit/src/authority.rs"]
+#[path = "../testkit/src/authority.rs"]
 mod authority;
 
 use authority::Authority;
