@@ -1,9 +1,9 @@
-//! Encodes and decodes messages in memory, without a socket. Run it with `cargo run --example embed`.
+//! Encodes and decodes an append in memory, without a socket. Run it with `cargo run --example embed`.
 
 use bytes::{BufMut, Bytes};
 use raftwire::MemberId;
 use raftwire::buf::{Pool, ReceiveBuffer, Space, WriteQueue};
-use raftwire::codec::{CodecConfig, msgappv2};
+use raftwire::codec::{CodecConfig, Frame, msgappv2};
 use raftwire::raftpb::{Entry, Message, MessageType};
 use std::error::Error;
 use std::time::Instant;
@@ -14,29 +14,32 @@ fn main() -> Result<(), Box<dyn Error>> {
         reason = "the library does not read the clock, so the embedder must"
     )]
     let now = Instant::now();
-    let messages: Vec<Message> = (10..13).map(append).collect();
+    let message = append(10);
 
-    // Member 1 sends. One vectored write can send all queued messages.
+    // In the README from here
+    // The leader queues an append. One vectored write can send the whole queue.
     let mut encoder = msgappv2::Encoder::new(CodecConfig::default());
     let mut queue = WriteQueue::new();
-    for message in &messages {
-        encoder.encode(message, &mut queue)?;
-    }
-    let mut socket = queue; // with tokio: socket.write_all_buf(&mut queue).await?
+    encoder.encode(&message, &mut queue)?; // then: socket.write_all_buf(&mut queue).await?
 
-    // Member 2 receives the bytes, and decodes them in place. No payload is copied.
+    // The follower decodes it. The entries are slices of the received bytes.
     let mut decoder = msgappv2::Decoder::<Message>::new(CodecConfig::default());
     let mut received = ReceiveBuffer::new(Pool::default());
     if let Space::Room(mut room) = received.space(decoder.needed(), now)? {
-        room.put(&mut socket); // with tokio: socket.read_buf(&mut room).await?
+        room.put(&mut queue); // or: socket.read_buf(&mut room).await?
     }
     while let Some(frame) = decoder.decode(&mut received)? {
-        // A link heartbeat only keeps the connection alive. Do not pass it to raft.
-        if !frame.is_link_heartbeat() {
-            println!("{}: {:?}", frame.kind, frame.message.entries);
-        }
+        deliver(&frame);
     }
+    // To here
     Ok(())
+}
+
+fn deliver(frame: &Frame<Message>) {
+    // A link heartbeat only keeps the connection alive. Do not pass it to raft.
+    if !frame.is_link_heartbeat() {
+        println!("{}: {:?}", frame.kind, frame.message.entries);
+    }
 }
 
 /// A leader's message with the entry after `index`.

@@ -1,4 +1,4 @@
-//! Raft's traffic on the port of an axum or tonic server, with a secret. docs/embedding.md shows parts of this file.
+//! Raft's traffic on the port of an axum or tonic server, with a secret. docs/production.md explains it.
 
 use axum::serve::ListenerExt;
 use axum::{Router, routing};

@@ -1,6 +1,7 @@
-//! Compares the code in docs/embedding.md and in README.md with the files that are compiled.
+//! Compares the code in docs/openraft.md, docs/raft-rs.md and README.md with the files that are compiled.
 
-const GUIDE: &str = include_str!("../../../docs/embedding.md");
+const OPENRAFT: &str = include_str!("../../../docs/openraft.md");
+const RAFT_RS: &str = include_str!("../../../docs/raft-rs.md");
 const README: &str = include_str!("../README.md");
 
 fn blocks(page: &'static str, language: &str) -> Vec<&'static str> {
@@ -25,7 +26,7 @@ fn each_block_of_rust_is_a_part_of_a_compiled_file() {
         include_str!("../../switch-tests/src/bin/raft_rs/main.rs"),
     ];
     let files = files.map(without_indentation);
-    for block in [GUIDE, README].into_iter().flat_map(|page| blocks(page, "rust")) {
+    for block in [OPENRAFT, RAFT_RS, README].into_iter().flat_map(|page| blocks(page, "rust")) {
         let lines = without_indentation(block);
         assert!(files.iter().any(|file| file.contains(&lines)), "no file has:{block}");
     }

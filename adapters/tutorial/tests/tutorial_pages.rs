@@ -1,43 +1,42 @@
-//! Compares the code of both pages with the source, and runs the commands that they show.
+//! Compares the code of the tutorial with the source, and runs the commands that they show.
 
 use raftwire_testkit::port::ReservedPort;
 use raftwire_testkit::process::{self, Killed};
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+const PAGE: &str = include_str!("../../../docs/tutorial.md");
+
+/// A block of code names its raft after `rust`. A block without a name belongs to both programs.
 #[test]
 fn the_code_of_the_pages_is_that_of_the_programs() {
     let without_indents = |text: &str| Vec::from_iter(text.lines().map(str::trim)).join("\n");
-    for (page, folder) in [("tutorial.md", "src/openraft"), ("tutorial-raft-rs.md", "src/raft_rs")]
-    {
+    for (language, folder) in [("rust openraft", "src/openraft"), ("rust raft-rs", "src/raft_rs")] {
         let files = fs::read_dir(folder).unwrap().map(|it| it.unwrap().path());
         let files = files.chain(["src/cli.rs".into()]);
         let source = without_indents(&String::from_iter(files.flat_map(fs::read_to_string)));
-        for block in blocks(page, "rust") {
-            assert!(source.contains(&without_indents(&block)), "{folder} lacks:\n{block}");
+        for block in [blocks(language), blocks("rust")].concat() {
+            assert!(source.contains(&without_indents(block)), "{folder} lacks:\n{block}");
         }
     }
 }
 
 #[test]
 fn the_commands_for_openraft_print_what_the_page_shows() {
-    Shell::new(env!("CARGO_BIN_EXE_register-openraft")).follow("tutorial.md");
+    Shell::new(env!("CARGO_BIN_EXE_register-openraft")).follow();
 }
 
 #[test]
 fn the_commands_for_raft_rs_print_what_the_page_shows() {
-    Shell::new(env!("CARGO_BIN_EXE_register-raft-rs")).follow("tutorial-raft-rs.md");
+    Shell::new(env!("CARGO_BIN_EXE_register-raft-rs")).follow();
 }
 
-fn blocks(page: &str, language: &str) -> Vec<String> {
-    let text = fs::read_to_string(Path::new("../../docs").join(page)).unwrap();
+fn blocks(language: &str) -> Vec<&'static str> {
     let start = format!("```{language}\n");
-    let blocks = text.split(&start).skip(1).map(|it| it.split("```").next().unwrap().to_owned());
-    let blocks = Vec::from_iter(blocks);
-    assert!(blocks.len() >= 5, "{page} has too few blocks of {language}");
+    let blocks = Vec::from_iter(PAGE.split(&start).skip(1).filter_map(|it| it.split("```").next()));
+    assert!(!blocks.is_empty(), "the tutorial has no block of {language}");
     blocks
 }
 
@@ -63,8 +62,8 @@ impl Shell {
         Self { program, nodes: BTreeMap::new(), ports, folder, exports: String::new() }
     }
 
-    fn follow(&mut self, page: &str) {
-        let session = format!("\n{}", blocks(page, "console").concat());
+    fn follow(&mut self) {
+        let session = format!("\n{}", blocks("console").concat());
         for exchange in session.split("\n$ ").skip(1) {
             let (line, shown) = exchange.split_once('\n').unwrap_or((exchange, ""));
             self.run(line, shown.trim());

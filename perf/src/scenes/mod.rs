@@ -1,6 +1,6 @@
 //! `raftwire scenes`: runs the same drawn scenes on etcd and on raftwire, and finds those in which raftwire is worse.
 //!
-//! `docs/scenes.md` is the manual. The [runner](crate::runner) causes the events. The clients and the middleboxes are in
+//! `docs/ci.md` is the manual. The [runner](crate::runner) causes the events. The clients and the middleboxes are in
 //! `perf/peers/go/cmd/scene`.
 //!
 //! | job | files |

@@ -1,4 +1,4 @@
-//! The differences from etcd that raftwire wants. `docs/scenes.md` has their reasons.
+//! The differences from etcd that raftwire wants. `docs/ci.md` has their reasons.
 
 use super::figures::{Key, Measure};
 use super::judge::Difference;
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn the_manual_has_each_row() {
-        let page = include_str!("../../../docs/scenes.md");
+        let page = include_str!("../../../docs/ci.md");
         for (name, _) in WANTED {
             assert!(page.contains(&format!("| {name} |")), "{name}");
         }

@@ -1,4 +1,4 @@
-//! The program of `docs/tutorial.md`. Each step is one function that starts a node.
+//! The program of `docs/tutorial.md`, on openraft. Each step is one function that starts a node.
 
 #[path = "../cli.rs"]
 mod cli;

@@ -1,4 +1,4 @@
-//! The program of `docs/tutorial-raft-rs.md`. Each step is one function that starts a node.
+//! The program of `docs/tutorial.md`, on raft-rs. Each step is one function that starts a node.
 
 #[path = "../cli.rs"]
 mod cli;

@@ -1,4 +1,4 @@
-//! The report of a run. `docs/report-schema.md` documents its keys.
+//! The report of a run. `docs/ci.md` documents its keys.
 //!
 //! Each part of the benchmark adds [`row::Row`]s. Tables, the page, verdicts and comparisons read
 //! nothing else.

@@ -6,6 +6,7 @@ mod picture;
 mod tables;
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -24,6 +25,8 @@ const END: &str = "<!-- /figures -->";
 
 /// The number of loads that the README lists as losses.
 const README_LOSSES_MAX: usize = 4;
+/// The number of loads that `docs/results.md` lists as losses.
+const RESULTS_LOSSES_MAX: usize = 5;
 /// The number of metrics that `docs/results.md` names for each load in its list of losses.
 const LOST_METRICS_MAX: usize = 4;
 
@@ -134,7 +137,12 @@ impl Published {
             "losses" => {
                 let is_own =
                     |metric: &str| !DERIVED_METRICS.iter().any(|it| metric.starts_with(it));
-                list(&loss::lines(&self.losses(is_own), LOST_METRICS_MAX))
+                let mut lines = loss::lines(&self.losses(is_own), LOST_METRICS_MAX);
+                // A line begins with its load. The first one of a load has the rival that is furthest ahead.
+                let mut loads = BTreeSet::new();
+                lines.retain(|line| loads.insert(line.split(": ").next().map(str::to_owned)));
+                lines.truncate(RESULTS_LOSSES_MAX);
+                list(&lines)
             }
             _ => tables::table(self, name)?.markdown(),
         })
