@@ -26,7 +26,7 @@ const TABLES: &[&[(&str, Body)]] = &[
     #[cfg(feature = "member")]
     raftwire_etcd::fuzzing::TARGETS,
     #[cfg(feature = "serde")]
-    raftwire_openraft_core::internal::TARGETS,
+    raftwire_openraft_core::FUZZ_TARGETS,
     #[cfg(feature = "testkit")]
     raftwire_testkit::fuzzing::TARGETS,
 ];

@@ -1,18 +1,19 @@
-//! The network for [openraft] 0.10, on raftwire's transport. It needs 0.10.2 or later.
+//! The network for [openraft](https://docs.rs/openraft/0.10) 0.10, on raftwire's transport. It needs 0.10.2 or later.
 //!
 //! The entry point is [`Host`], which owns the port and the connections of a process. Each raft group gets a [`Network`]
 //! from it, and passes that to `Raft::new`:
 //!
 //! ```
-//! # #[path = "../examples/openraft_kv/store.rs"] mod store;
-//! # use store::Store;
+//! # use raftwire_services::{State, openraft::Applies};
+//! # type Store = raftwire_services::openraft_010::Machine<Types, Empty>;
+//! # #[derive(Clone, Default)] struct Empty;
+//! # impl State for Empty { fn to_snapshot(&self) -> Vec<u8> { Vec::new() } fn restore(&mut self, _: &[u8]) {} }
+//! # impl<E> Applies<E> for Empty { type Response = (); fn apply(&mut self, _: E) {} }
 //! use openraft::{BasicNode, Raft};
 //! use raftwire_openraft_010::{ClusterId, GroupId, Host, MemoryLog, Payload};
 //! use std::collections::BTreeMap;
 //!
-//! # /*
 //! openraft::declare_raft_types!(pub Types: D = Payload, R = ());
-//! # */
 //!
 //! # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let host = Host::listen(1, ClusterId(7), "127.0.0.1:0")?;
@@ -30,7 +31,7 @@
 //! # }
 //! ```
 //!
-//! `examples/openraft_kv` runs three processes, and has the state machine of the code above.
+//! `examples/openraft_kv` runs three processes, and has a state machine for the code above.
 //!
 //! In the repository, `docs/tutorial.md` ports a service step by step, and `docs/embedding.md` is the reference.
 //!
@@ -88,30 +89,6 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
-mod appends;
-mod bounds;
-mod client;
-mod follower;
-mod forwarder;
-mod host;
-mod memory_log;
-mod mixed;
-mod network;
-mod own;
-mod release;
-mod server;
-mod snapshots;
-mod types;
-mod wire;
-
-pub use bounds::{CommittedLeaderParts, RaftTypes, TypeConfig};
-pub use client::Client;
-pub use forwarder::Forwarder;
-pub use host::Host;
-pub use memory_log::MemoryLog;
-pub use mixed::{MixedClient, MixedNetwork};
-pub use network::Network;
-pub use own::OwnType;
 #[cfg(feature = "tls-no-provider")]
 pub use raftwire::tls;
 pub use raftwire::{ClusterId, GroupId, transport};
@@ -119,8 +96,11 @@ pub use raftwire::{ClusterId, GroupId, transport};
 pub use raftwire_openraft_core::Postcard;
 #[cfg(feature = "serde")]
 pub use raftwire_openraft_core::Serde;
-pub use raftwire_openraft_core::{
-    BoxError, Commands, Error, ErrorKind, Format, HostConfig, Method, Packing, Prost, Raw,
-    member_of, raise_glibc_thresholds,
+pub use raftwire_openraft_core::v010::{
+    Client, CommittedLeaderParts, Forwarder, Host, MemoryLog, MixedClient, MixedNetwork, Network,
+    OwnType, Payload, RaftTypes, TypeConfig, member_id,
 };
-pub use types::{NodeAddress, Payload, SnapshotData, member_id};
+pub use raftwire_openraft_core::{
+    BoxError, Commands, Error, ErrorKind, Format, HostConfig, Method, NodeAddress, Packing, Prost,
+    Raw, SnapshotData, member_of, raise_glibc_thresholds,
+};

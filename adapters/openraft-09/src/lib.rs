@@ -1,11 +1,15 @@
-//! The network for [openraft] 0.9, on raftwire's transport. It works with all of openraft's features but `singlethreaded`.
+//! The network for [openraft](https://docs.rs/openraft/0.9) 0.9, on raftwire's transport. It works with all of openraft's features but `singlethreaded`.
 //!
 //! The entry point is [`Host`], which owns the port and the connections of a process. Each raft group gets a [`Network`]
 //! from it, and passes that to `Raft::new`:
 //!
 //! ```
-//! # #[path = "../tests/openraft_09/store.rs"] mod store;
-//! # use store::{Command, Store};
+//! # use raftwire_services::{State, openraft::Applies};
+//! # type Store = raftwire_services::openraft_09::Machine<Types, Empty>;
+//! # #[derive(Clone, Default)] struct Empty;
+//! # impl State for Empty { fn to_snapshot(&self) -> Vec<u8> { Vec::new() } fn restore(&mut self, _: &[u8]) {} }
+//! # impl<E> Applies<E> for Empty { type Response = Option<String>; fn apply(&mut self, _: E) -> Option<String> { None } }
+//! # #[derive(Clone, serde::Serialize, serde::Deserialize)] pub enum Command { Put { key: String, value: String } }
 //! use openraft::{BasicNode, Raft};
 //! use raftwire_openraft_09::{ClusterId, GroupId, Host, MemoryLog, Serde};
 //! use std::collections::BTreeMap;
@@ -91,29 +95,6 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
-mod appends;
-mod client;
-mod follower;
-mod forwarder;
-mod host;
-#[cfg(feature = "storage-v2")]
-mod memory_log;
-mod mixed;
-mod network;
-mod notices;
-mod pause;
-mod server;
-mod snapshots;
-mod types;
-mod wire;
-
-pub use client::Client;
-pub use forwarder::Forwarder;
-pub use host::Host;
-#[cfg(feature = "storage-v2")]
-pub use memory_log::MemoryLog;
-pub use mixed::{MixedClient, MixedNetwork};
-pub use network::Network;
 #[cfg(feature = "tls-no-provider")]
 pub use raftwire::tls;
 pub use raftwire::{ClusterId, GroupId, transport};
@@ -121,9 +102,12 @@ pub use raftwire::{ClusterId, GroupId, transport};
 pub use raftwire_openraft_core::Postcard;
 #[cfg(feature = "serde")]
 pub use raftwire_openraft_core::Serde;
-pub use raftwire_openraft_core::{
-    BoxError, Commands, Error, ErrorKind, Format, HostConfig, Method, Packing, Prost, Raw,
-    member_of, raise_glibc_thresholds,
+#[cfg(feature = "storage-v2")]
+pub use raftwire_openraft_core::v09::MemoryLog;
+pub use raftwire_openraft_core::v09::{
+    Chunks, Client, Forwarder, Full, Host, MixedClient, MixedNetwork, Network, RaftTypes, Snapshots,
 };
-pub use snapshots::{Chunks, Full, Snapshots};
-pub use types::{NodeAddress, RaftTypes, SnapshotData};
+pub use raftwire_openraft_core::{
+    BoxError, Commands, Error, ErrorKind, Format, HostConfig, Method, NodeAddress, Packing, Prost,
+    Raw, SnapshotData, member_of, raise_glibc_thresholds,
+};

@@ -1,7 +1,7 @@
 //! Commands that keep their encoding, so that the log and all followers get the same bytes.
 
 use crate::error::Error;
-use crate::format::{BoxError, Coder, Fault, Format, Raw};
+use crate::format::{BoxError, Coder, Format, FormatError, Raw};
 use crate::forwarder::Packing;
 use bytes::Bytes;
 use prost::encoding::{decode_varint, encode_varint, encoded_len_varint};
@@ -95,13 +95,13 @@ impl<T, F> Commands<T, F> {
     }
 
     /// Returns the bytes of each command. The iterator ends after an error.
-    fn encodings(&self) -> impl Iterator<Item = Result<Bytes, Fault>> {
+    fn encodings(&self) -> impl Iterator<Item = Result<Bytes, FormatError>> {
         let mut rest = &self.bytes[..];
         std::iter::from_fn(move || {
             let mut next = Some(std::mem::take(&mut rest)).filter(|it| !it.is_empty())?;
             let length = decode_varint(&mut next).ok().and_then(|it| usize::try_from(it).ok());
             let Some((first, others)) = length.and_then(|it| next.split_at_checked(it)) else {
-                return Some(Err(Fault::new(
+                return Some(Err(FormatError::new(
                     "these are not Commands: give all nodes the same type D",
                 )));
             };

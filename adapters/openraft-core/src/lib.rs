@@ -1,10 +1,12 @@
-//! What the networks for all releases of openraft share. It depends on no release.
+//! raftwire's networks for openraft 0.9 and 0.10.
 //!
-//! Applications use `raftwire-openraft-010` or `raftwire-openraft-09`, which re-export the items below.
+//! Applications use `raftwire-openraft-010` or `raftwire-openraft-09`. Each package turns on the feature of its release, and
+//! re-exports that release's module together with the items below.
 //!
 //! # Inside
 //!
-//! Each module uses only those above it in this table.
+//! Each module uses only those above it in this table. Only the last two know openraft, and they do not use each other.
+//! No files depend on each other in a circle. `layers.rs` has the tests.
 //!
 //! | module | job |
 //! |---|---|
@@ -12,13 +14,15 @@
 //! | `error` | the error of a call between nodes |
 //! | `format` | turns an application's values into bytes |
 //! | `wire` | turns openraft's requests, answers and ids into the transport's |
+//! | `traits` | what the network needs to know of an application's nodes and snapshots |
 //! | `host` | the port, the addresses and the calls that all groups of a process share |
 //! | `group` | one raft on one host, and the requests that it receives |
 //! | `client` | the requests that a raft sends to one other node |
 //! | `forwarder` | sends writes and reads to the leader |
 //! | `commands` | an entry's data that keeps its encoding |
 //! | `allocator` | tunes glibc for the size of a request |
-//! | `macros` | the items that each adapter defines for itself |
+//! | `v09` | implements the traits of openraft 0.9, with the feature `openraft-09` |
+//! | `v010` | implements the traits of openraft 0.10, with the feature `openraft-010` |
 //!
 //! # Copies
 //!
@@ -40,23 +44,27 @@
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
+#![cfg_attr(
+    not(all(feature = "openraft-09", feature = "openraft-010")),
+    allow(dead_code, reason = "some shared code serves only one release")
+)]
 
 mod allocator;
-#[doc(hidden)]
 mod client;
 mod commands;
 mod error;
 mod format;
 mod forwarder;
-#[doc(hidden)]
 mod group;
-#[doc(hidden)]
 mod host;
 #[cfg(test)]
 mod layers;
-mod macros;
 mod mutex;
-#[doc(hidden)]
+mod traits;
+#[cfg(feature = "openraft-010")]
+pub mod v010;
+#[cfg(feature = "openraft-09")]
+pub mod v09;
 mod wire;
 
 pub use allocator::raise_glibc_thresholds;
@@ -66,35 +74,11 @@ pub use error::{Error, ErrorKind};
 pub use format::Postcard;
 #[cfg(feature = "serde")]
 pub use format::Serde;
-pub use format::{BoxError, Format, Prost, Raw};
+#[cfg(feature = "__fuzzing")]
+pub use format::TARGETS as FUZZ_TARGETS;
+pub use format::{BoxError, Format, Prost, Raw, RoundTrip};
 pub use forwarder::Packing;
 pub use host::config::HostConfig;
 pub use host::method::Method;
-pub use wire::id::member_of;
-
-/// Only the adapters use these items. They may change with any version.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::client::flight::Flight;
-    pub use crate::client::pace::{NOTICE_DELAY, Pace};
-    pub use crate::client::straggler::Straggler;
-    pub use crate::client::switch::Switch;
-    pub use crate::client::target::{Fault, Target};
-    #[cfg(feature = "__fuzzing")]
-    pub use crate::format::TARGETS;
-    pub use crate::format::{Coder, RoundTrip};
-    pub use crate::forwarder::{Answers, Forwarder, Local, NotWritten, Written};
-    pub use crate::group::link::{Caller, Link};
-    pub use crate::group::places::Place;
-    pub use crate::group::replica::Route;
-    pub use crate::host::Host;
-    pub use crate::host::calls::{Call, Calls, REQUESTS_MAX};
-    pub use crate::host::groups::BoxFuture;
-    pub use crate::mutex::lock;
-    pub use crate::wire::append::{Append, Encoded, Outcome, Received};
-    pub use crate::wire::id::{NodeId, member_id};
-    pub use crate::wire::release::{Content, Leader, Release};
-    pub use crate::wire::{
-        ANSWER, Ballot, Codec, Meta, Nodes, Refusal, STOPPED, failure, not_valid,
-    };
-}
+pub use traits::{NodeAddress, SnapshotData};
+pub use wire::id::{NodeId, member_of};

@@ -116,7 +116,7 @@ impl Deadline {
         if self.heartbeat_interval.is_some() {
             return false;
         }
-        let transport = &target.link.host.transport;
+        let transport = &target.local.host.transport;
         let Some(peer) = transport.peer(target.member) else { return false };
         let stream = peer.stream(StreamKind::MsgApp);
         let written = stream.written_bytes + peer.pipeline.written_bytes;

@@ -3,10 +3,10 @@
 //! Each client of openraft has a [`Target`](target::Target). The other files decide when and how it sends.
 
 mod deadline;
-pub(crate) mod flight;
 pub(crate) mod pace;
-mod reminder;
+mod repeater;
 mod snapshots;
 pub(crate) mod straggler;
 pub(crate) mod switch;
 pub(crate) mod target;
+pub(crate) mod window;

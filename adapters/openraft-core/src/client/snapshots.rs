@@ -1,6 +1,6 @@
 //! Sends a snapshot. It has no deadline of its own: the transport ends a transfer that stands still.
 
-use super::target::{Fault, Target};
+use super::target::{RpcFailure, Target};
 use crate::format::BoxError;
 use crate::host::calls::Kind;
 use crate::wire::Codec;
@@ -18,20 +18,20 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 impl<R: Release> Target<R> {
     /// Sends a snapshot or a chunk of one. Returns what `read` finds in the answer, which the node sends once it has
     /// installed or refused the data. The transfer is cancelled if the future is dropped, or if `is_refusal` is true for an answer.
-    pub async fn send_snapshot<T>(
+    pub(crate) async fn send_snapshot<T>(
         &self,
         mut request: Message,
         body: SnapshotBody,
         within: Duration,
         read: impl FnOnce(&Codec<R>, &Message) -> Result<T, BoxError>,
         is_refusal: impl FnOnce(&T) -> bool,
-    ) -> Result<T, Fault<R::Id>> {
+    ) -> Result<T, RpcFailure<R::Id>> {
         self.check()?;
-        let link = &*self.link;
-        let call = link.calls.open(self.member, Kind::Snapshot);
-        link.label(&mut request, call.number);
-        let sent = link.host.transport.send_snapshot_in(self.inbox, self.member, &request, body);
-        let explain = |error| self.unreachable(link.host.transport.explain(self.member, error));
+        let local = &*self.local;
+        let call = local.calls.open(self.member, Kind::Snapshot);
+        local.label(&mut request, call.number);
+        let sent = local.host.transport.send_snapshot_in(self.inbox, self.member, &request, body);
+        let explain = |error| self.unreachable(local.host.transport.explain(self.member, error));
         let sent = CancelOnDrop(sent.map_err(explain)?);
         let confirmed =
             || async { sent.0.outcome().await.map_err(|error| self.unreachable(error)) };

@@ -2,8 +2,8 @@
 //!
 //! Only the transport's probe decides. A request that fails is never sent again over the other network.
 
-use super::target::{Fault, Target};
-use crate::group::link::Link;
+use super::target::{RpcFailure, Target};
+use crate::group::local_node::LocalNode;
 use crate::host::groups::BoxFuture;
 use crate::mutex::lock;
 use crate::wire::release::Release;
@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 /// The old network's client `N` for one node. It exists only while that node is old, because a client may keep a connection.
-pub struct Switch<N> {
+pub(crate) struct Switch<N> {
     create: Box<dyn Fn() -> BoxFuture<'static, N> + Send + Sync>,
     /// A task creates the client. That may take longer than openraft waits for one request.
     creating: JoinSet<N>,
@@ -21,28 +21,28 @@ pub struct Switch<N> {
 }
 
 impl<N: Send + 'static> Switch<N> {
-    pub fn new(create: impl Fn() -> BoxFuture<'static, N> + Send + Sync + 'static) -> Self {
+    pub(crate) fn new(create: impl Fn() -> BoxFuture<'static, N> + Send + Sync + 'static) -> Self {
         Self { create: Box::new(create), creating: JoinSet::new(), old: None }
     }
 
     /// Creates the old client now if the node is known to be old.
     ///
     /// Each vote has a new client. So a slow factory must not use up the time of the request.
-    pub async fn prepare<R: Release>(&mut self, target: &Target<R>) {
-        if target.link.host.is_presumed_old(target.member) {
+    pub(crate) async fn prepare<R: Release>(&mut self, target: &Target<R>) {
+        if target.local.host.is_presumed_old(target.member) {
             // The first request tries again, and reports the error.
             let _ = self.change(target).await;
         }
     }
 
     /// Returns the old client, or `None` if the node speaks raftwire.
-    pub async fn choose<R: Release>(
+    pub(crate) async fn choose<R: Release>(
         &mut self,
         target: &Target<R>,
         within: Duration,
-    ) -> Result<Option<&mut N>, Fault<R::Id>> {
+    ) -> Result<Option<&mut N>, RpcFailure<R::Id>> {
         target.check()?;
-        let is_old = target.link.host.transport.is_presumed_old(target.member);
+        let is_old = target.local.host.transport.is_presumed_old(target.member);
         if is_old != Some(self.old.is_some()) || !self.creating.is_empty() {
             // The box keeps the future of each request small.
             let changed = Box::pin(timeout(within, self.change(target))).await;
@@ -51,8 +51,8 @@ impl<N: Send + 'static> Switch<N> {
         Ok(self.old.as_mut())
     }
 
-    async fn change<R: Release>(&mut self, target: &Target<R>) -> Result<(), Fault<R::Id>> {
-        let host = &target.link.host;
+    async fn change<R: Release>(&mut self, target: &Target<R>) -> Result<(), RpcFailure<R::Id>> {
+        let host = &target.local.host;
         if host.transport.presumption_changed(target.member, None).await != Some(true) {
             (self.creating, self.old) = (JoinSet::new(), None);
             return Ok(());
@@ -71,49 +71,52 @@ impl<N: Send + 'static> Switch<N> {
     }
 
     /// Returns the old client, if the last request has used it.
-    pub const fn old(&self) -> Option<&N> {
+    pub(crate) const fn old(&self) -> Option<&N> {
         self.old.as_ref()
     }
 }
 
 /// Records whether a request for a vote got an answer. It does so in `Drop`, because openraft cancels a request that takes too long.
-struct Asking<'a, R: Release> {
-    link: &'a Link<R>,
+struct VoteRecorder<'a, R: Release> {
+    local: &'a LocalNode<R>,
     vote: R::Vote,
     is_answered: bool,
 }
 
-impl<R: Release> Drop for Asking<'_, R> {
+impl<R: Release> Drop for VoteRecorder<'_, R> {
     fn drop(&mut self) {
-        lock(&self.link.leaders).asked(&self.vote, self.is_answered);
+        lock(&self.local.leaders).asked(&self.vote, self.is_answered);
     }
 }
 
-impl<R: Release> Link<R> {
+impl<R: Release> LocalNode<R> {
     /// Runs a request for `vote` on either network, and records whether it got an answer.
     ///
     /// A candidate that gets no answers must not depose a working leader. That rule needs these records from both networks.
-    pub async fn watch_vote<T, E>(
+    pub(crate) async fn watch_vote<T, E>(
         &self,
         vote: R::Vote,
         request: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
-        let mut asking = Asking { link: self, vote, is_answered: false };
+        let mut recorder = VoteRecorder { local: self, vote, is_answered: false };
         let answer = request.await;
-        asking.is_answered = answer.is_ok();
+        recorder.is_answered = answer.is_ok();
         answer
     }
 }
 
 impl<R: Release> Target<R> {
     /// Waits until the node changes its network. Returns the error for a request that is still open.
-    pub fn switched(&self, was_old: bool) -> impl Future<Output = Fault<R::Id>> + Send + use<R> {
-        let (transport, member) = (self.link.host.transport.clone(), self.member);
+    pub(crate) fn switched(
+        &self,
+        was_old: bool,
+    ) -> impl Future<Output = RpcFailure<R::Id>> + Send + use<R> {
+        let (transport, member) = (self.local.host.transport.clone(), self.member);
         let node = self.node.clone();
         async move {
             transport.presumption_changed(member, Some(was_old)).await;
             let network = if was_old { "the old network" } else { "raftwire" };
-            Fault::Broken(format!("node {node}: it has left {network}"))
+            RpcFailure::Broken(format!("node {node}: it has left {network}"))
         }
     }
 }

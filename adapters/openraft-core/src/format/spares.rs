@@ -2,7 +2,8 @@
 //!
 //! Each command is a slice of such a buffer. The buffer is free again when all its slices are dropped, on any thread.
 
-use super::{BoxError, Coder, RoundTrip};
+use super::coder::Coder;
+use super::traits::{BoxError, RoundTrip};
 use crate::mutex::lock;
 use bytes::{Bytes, BytesMut};
 use std::sync::Mutex;

@@ -1,7 +1,9 @@
 use super::*;
+use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashSet};
+use std::fmt;
 
 #[test]
 fn the_leader_refuses_a_command_that_it_cannot_pass_on() {

@@ -4,10 +4,12 @@
 //! a sync waits here and not in raft's queue, and shares an entry with the others that wait. They leave as soon as raft has
 //! *stored* the last pack, without waiting for its commit. So no command reaches the disk later than it would without packing.
 
-use super::line::{Checked, Command, Target};
-use super::{Local, NotWritten, Shared, Written, catch_panic, detach};
+use super::local_raft::{LocalRaft, NotWritten, Written};
+use super::order::{Checked, Command};
+use super::packing::{Packing, pack_length};
+use super::shared::{Owner, Remote, Request, Shared, catch_panic, detach};
 use crate::format::SPARES;
-use crate::host::groups::OpenWrite;
+use crate::host::groups::{BoxFuture, Forwarded, OpenWrite};
 use crate::mutex::lock;
 use crate::wire::forwarded::Answer;
 use crate::wire::one_line;
@@ -17,6 +19,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use prost::Message;
 use raftwire::transport::Call;
+use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::sync::{Arc, Weak};
 use std::task::Poll;
@@ -27,36 +30,13 @@ use tokio::time::Instant;
 /// How many requests the intake takes from its queue at once.
 const BATCH_WRITES_MAX: usize = 1024;
 
-pub(super) struct Request<R: Release> {
-    pub(super) owner: Owner<R>,
-    pub(super) copy: Option<Checked<R>>,
-}
-
-pub(super) enum Owner<R: Release> {
-    /// A write of this node: its number, and the leader of its current attempt.
-    Own(u64, Arc<Target<R>>),
-    Remote(Remote),
-}
-
-/// The write of another node. Dropping it fails the call.
-pub(super) struct Remote {
-    pub(super) call: Option<Call>,
-    pub(super) _open: OpenWrite,
-}
-
-impl Drop for Remote {
-    fn drop(&mut self) {
-        self.call.take().inspect(|call| call.answer(Err("its forwarder has stopped".to_owned())));
-    }
-}
-
 /// Runs the intake of a forwarder. Ends when the forwarder is dropped.
 pub(super) async fn run<R: Release, T: Send + 'static>(
     forwarder: Weak<Shared<R, T>>,
-    local: Arc<dyn Local<R, T>>,
+    raft: Arc<dyn LocalRaft<R, T>>,
     mut queue: mpsc::UnboundedReceiver<Request<R>>,
 ) {
-    let (forwarder, local) = (&forwarder, &*local);
+    let (forwarder, raft) = (&forwarder, &*raft);
     let (mut running, mut storing) = (FuturesUnordered::new(), FuturesUnordered::new());
     let (mut waiting, mut count_max) = (Vec::new(), 0);
     loop {
@@ -105,10 +85,10 @@ pub(super) async fn run<R: Release, T: Send + 'static>(
                 let Some(shared) = forwarder.upgrade() else { return };
                 owners.share(written, |owner, written| shared.reply(owner, written));
             };
-            local.write_all(entries, &mut answer).await;
+            raft.write_all(entries, &mut answer).await;
         }));
         if gathers {
-            storing.push(local.stored());
+            storing.push(raft.stored());
         }
     }
 }
@@ -132,28 +112,28 @@ async fn let_others_run() {
 impl<R: Release, T: Send + 'static> Shared<R, T> {
     fn is_wanted(&self, owner: &Owner<R>) -> bool {
         match owner {
-            Owner::Own(number, _) => lock(&self.line).command(*number).is_some(),
+            Owner::Own(number, _) => lock(&self.order).command(*number).is_some(),
             Owner::Remote(Remote { call, .. }) => call.as_ref().is_some_and(Call::is_open),
         }
     }
 
     /// Keeps the requests whose callers still wait.
     fn claim(&self, requests: &mut Vec<Request<R>>) {
-        // Filter the requests from other nodes before locking the line. Dropping such a request locks its connection.
+        // Filter the requests from other nodes before locking the order. Dropping such a request locks its connection.
         requests.retain(|it| matches!(it.owner, Owner::Own(..)) || self.is_wanted(&it.owner));
-        let (line, now) = (&mut *lock(&self.line), Instant::now());
+        let (order, now) = (&mut *lock(&self.order), Instant::now());
         requests.retain(|request| match &request.owner {
-            Owner::Own(number, target) => line.claim(*number, target, now),
+            Owner::Own(number, target) => order.claim(*number, target, now),
             Owner::Remote(_) => true,
         });
     }
 
     /// Makes a copy of a command for raft, or refuses the command.
-    pub(super) fn copy(self: &Arc<Self>, owner: Owner<R>) -> Option<(Owner<R>, Checked<R>)> {
-        let coder = &self.link.codec.commands;
+    fn copy(self: &Arc<Self>, owner: Owner<R>) -> Option<(Owner<R>, Checked<R>)> {
+        let coder = &self.local.codec.commands;
         let copy = catch_panic(|| {
             let bytes = match &owner {
-                Owner::Own(number, _) => match lock(&self.line).command(*number) {
+                Owner::Own(number, _) => match lock(&self.order).command(*number) {
                     Some(Command::Plain(command)) => self.encode(command)?,
                     Some(Command::Encoded(bytes)) => bytes.clone(),
                     None => return Err("its caller has gone".into()),
@@ -188,7 +168,7 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
         };
         // Wait before encoding. The response may share memory with the state machine, but its encoding is a copy.
         let shared = self.clone();
-        self.link.host.runtime.spawn(async move {
+        self.local.host.runtime.spawn(async move {
             call.decongested(length).await;
             call.is_open().then(|| call.answer(shared.encode_answer(&written)));
         });
@@ -200,7 +180,7 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
                 let response = SPARES.encoder(self.responses).encode_checked(response);
                 let response =
                     response.map_err(|it| format!("cannot encode the response: {it}"))?;
-                self.link.codec.written(log_id, response)
+                self.local.codec.written(log_id, response)
             })
             .map_err(|error| error.to_string())?,
             Err(NotWritten::Refused(reason)) => Answer::refused(reason.clone(), false),
@@ -208,5 +188,102 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
             Err(NotWritten::Unknown(reason)) => return Err(reason.clone()),
         };
         Ok(self.allocate(answer.encoded_len(), |out| answer.encode_raw(out)))
+    }
+}
+
+/// The callers of a batch of entries.
+struct Owners<R: Release, T> {
+    packing: Option<Packing<R::Command, T>>,
+    /// Each caller, with the number of commands in its entry.
+    all: VecDeque<(Owner<R>, usize)>,
+}
+
+impl<R: Release, T: Send + 'static> Shared<R, T> {
+    /// Returns the entries for these commands, in their order.
+    fn pack(
+        self: &Arc<Self>,
+        packing: Option<Packing<R::Command, T>>,
+        commands: Vec<(Owner<R>, Checked<R>)>,
+    ) -> (Vec<R::Command>, Owners<R, T>) {
+        let (mut entries, mut all) =
+            (Vec::with_capacity(commands.len()), VecDeque::with_capacity(commands.len()));
+        let mut commands = commands.into_iter();
+        while commands.len() > 0 {
+            let count = packing.map_or(1, |packing| {
+                let next = commands.as_slice().iter().map(|(_, checked)| checked);
+                pack_length(next.take_while(|it| (packing.takes)(&it.0)).map(|it| it.1))
+            });
+            let taken = commands.by_ref().take(count).map(|(owner, (command, _))| {
+                all.push_back((owner, count));
+                command
+            });
+            let Some(packing) = packing.filter(|_| count > 1) else {
+                entries.extend(taken);
+                continue;
+            };
+            let (taken, coder) = (Vec::from_iter(taken), &self.local.codec.commands);
+            // Commands that pass the check alone may fail together, for example because the pack is nested deeper.
+            match catch_panic(|| Ok(coder.for_own_raft(&(packing.pack)(taken), usize::MAX))) {
+                Ok(Some((pack, _))) => entries.push(pack),
+                _ => {
+                    let owners = all.split_off(all.len() - count).into_iter();
+                    for (owner, (command, _)) in owners.filter_map(|it| self.copy(it.0)) {
+                        entries.push(command);
+                        all.push_back((owner, 1));
+                    }
+                }
+            }
+        }
+        // The requests are no longer needed, and the commit may take long.
+        for (owner, _) in &mut all {
+            if let Owner::Remote(Remote { call: Some(call), .. }) = owner {
+                call.request = Bytes::new();
+            }
+        }
+        (entries, Owners { packing, all })
+    }
+}
+
+impl<R: Release, T> Owners<R, T> {
+    /// Splits the result of the next entry, and calls `reply` once for each of its commands.
+    fn share(
+        &mut self,
+        written: Written<R::LogId, T>,
+        mut reply: impl FnMut(Owner<R>, Written<R::LogId, T>),
+    ) {
+        let count = self.all.front().map_or(0, |it| it.1);
+        let mut reply = |written| self.all.pop_front().map(|it| reply(it.0, written)).unwrap_or(());
+        let error = match (written, self.packing.filter(|_| count > 1)) {
+            (written, None) => return reply(written),
+            (Err(error), _) => error,
+            (Ok((log_id, response)), Some(packing)) => {
+                NotWritten::Unknown(match catch_panic(|| Ok((packing.unpack)(response, count))) {
+                    Ok(all) if all.len() == count => {
+                        return all.into_iter().for_each(|it| reply(Ok((log_id.clone(), it))));
+                    }
+                    Ok(all) => format!(
+                        "its state machine or Packing has returned {} responses for {count} commands",
+                        all.len()
+                    ),
+                    Err(_) => "its Packing has panicked".to_owned(),
+                })
+            }
+        };
+        (0..count).for_each(|_| reply(Err(error.clone())));
+    }
+}
+
+impl<R: Release, T: Send + 'static> Forwarded for Shared<R, T> {
+    fn write(&self, call: Call, open: OpenWrite) {
+        let owner = Owner::Remote(Remote { call: Some(call), _open: open });
+        let _ = self.intake.send(Request { owner, copy: None });
+    }
+
+    fn read(&self) -> BoxFuture<'_, Bytes> {
+        Box::pin(async move {
+            let read = self.restart.read(&*self.raft).await;
+            let answer = read.and_then(|log_id| self.local.codec.confirmed(log_id.as_ref()));
+            answer.unwrap_or_else(|error| Answer::refused(error.to_string(), false)).into_bytes()
+        })
     }
 }

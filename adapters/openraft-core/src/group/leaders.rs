@@ -1,6 +1,6 @@
 //! What a node remembers of the leaders that call it, and of its own elections.
 
-use super::link::Caller;
+use crate::host::calls::Caller;
 use crate::wire::release::Release;
 use raftwire::MemberId;
 use std::borrow::Cow;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The longest time for which a candidate refuses appends while its vote requests get no answer.
-const SPARING_MAX: Duration = Duration::from_secs(1);
+const PROTECTION_MAX: Duration = Duration::from_secs(1);
 
 /// The term and the node of a vote. Raft accepts no leader whose rank is below that of its own vote.
 type Rank<R> = (Option<u64>, Option<<R as Release>::Id>);
@@ -22,13 +22,13 @@ pub(crate) struct Leaders<R: Release> {
     unanswered: Rank<R>,
     /// The latest election that this node started and in which one of its vote requests got an answer.
     answered: Rank<R>,
-    sparing_since: Option<Instant>,
+    protects_since: Option<Instant>,
 }
 
 impl<R: Release> Leaders<R> {
     pub(super) fn new() -> Self {
         let (latest, callers, unanswered, answered) = Default::default();
-        Self { latest, callers, unanswered, answered, sparing_since: None }
+        Self { latest, callers, unanswered, answered, protects_since: None }
     }
 
     /// Records an append or a heartbeat.
@@ -69,7 +69,7 @@ impl<R: Release> Leaders<R> {
         let last = if is_answered { &mut self.answered } else { &mut self.unanswered };
         *last = rank::<R>(vote).max(last.clone());
         if is_answered {
-            self.sparing_since = None;
+            self.protects_since = None;
         }
     }
 
@@ -77,10 +77,10 @@ impl<R: Release> Leaders<R> {
     ///
     /// After a network fault, the leader's connection may recover before the candidate's connection. The candidate learns that
     /// its log is behind only from the answer to a vote request. Until then it keeps raising its term, and deposes each new leader.
-    pub(super) fn spares(&mut self, leader: &R::Vote) -> bool {
+    pub(super) fn protects_leader(&mut self, leader: &R::Vote) -> bool {
         self.answered < self.unanswered
             && rank::<R>(leader) < self.unanswered
-            && self.sparing_since.get_or_insert_with(Instant::now).elapsed() < SPARING_MAX
+            && self.protects_since.get_or_insert_with(Instant::now).elapsed() < PROTECTION_MAX
     }
 }
 

@@ -13,7 +13,7 @@ use std::task::{Context, Poll, Waker};
 use tokio::time::Instant;
 
 /// How many requests of a call may be unanswered.
-pub const REQUESTS_MAX: usize = 256;
+pub(crate) const REQUESTS_MAX: usize = 256;
 
 /// How many lists of answers are kept for later calls, and how long they may be.
 const SPARE_LISTS_MAX: usize = 4;
@@ -31,9 +31,16 @@ pub(crate) enum Kind {
     Snapshot,
 }
 
+/// The call that a request belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Caller {
+    pub(crate) peer: MemberId,
+    pub(crate) number: MemberId,
+}
+
 /// The open calls of a group.
 #[derive(Debug)]
-pub struct Calls(Mutex<State>);
+pub(crate) struct Calls(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
@@ -55,9 +62,9 @@ struct Waiting {
 
 /// An open call. Dropping it ends the call.
 #[derive(Debug)]
-pub struct Call {
+pub(crate) struct Call {
     calls: Arc<Calls>,
-    pub number: u64,
+    pub(crate) number: u64,
 }
 
 impl Calls {
@@ -76,7 +83,7 @@ impl Calls {
     }
 
     /// Passes an answer to its call, if that is still open.
-    pub fn answer(&self, from: MemberId, answer: Message) {
+    pub(crate) fn answer(&self, from: MemberId, answer: Message) {
         let mut state = lock(&self.0);
         let waiting = state.open.get_mut(&answer.to.0).filter(|it| it.peer == from);
         let waker = waiting.and_then(|waiting| waiting.push(answer));

@@ -52,12 +52,12 @@ pub(crate) struct Directory {
     has_tls: bool,
     /// Whether the transport accepts addresses with and without TLS.
     allows_both: bool,
-    nodes: Mutex<HashMap<MemberId, Known>>,
+    nodes: Mutex<HashMap<MemberId, KnownNode>>,
     names: Names,
 }
 
 #[derive(Debug)]
-struct Known {
+struct KnownNode {
     id: Box<dyn Any + Send>,
     _name: Option<Name>,
     /// The address that each group has for the node.
@@ -77,10 +77,10 @@ struct Known {
     fault: Option<NoRoute>,
     /// Whether the transport got `urls` for a call. It then ignores the address in the node's requests.
     is_remote: bool,
-    news: News,
+    change: AddressChange,
 }
 
-impl Known {
+impl KnownNode {
     /// Whether this host and the node are members of the same group.
     ///
     /// An open client of openraft is not enough, because 0.9 keeps its clients after it loses the leadership.
@@ -98,13 +98,13 @@ impl Known {
 
     fn leave_old_addresses(&mut self) {
         self.urls.clear();
-        self.news = News::Move;
+        self.change = AddressChange::Move;
     }
 }
 
 /// The change of address that the transport has not been given yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum News {
+enum AddressChange {
     None,
     Address,
     /// The node has left its old addresses.
@@ -113,7 +113,7 @@ enum News {
 
 /// Which banned nodes may connect again when a membership names them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lifts {
+pub(crate) enum Unban {
     /// None of them. The membership is not new, so it may be older than the ban.
     None,
     /// Only those that it adds, because a joint membership still names the voters that are leaving.
@@ -141,10 +141,10 @@ impl Directory {
     fn with<I: NodeId, T>(
         &self,
         node: &I,
-        visit: impl FnOnce(MemberId, &mut Known) -> Result<T, NoRoute>,
+        visit: impl FnOnce(MemberId, &mut KnownNode) -> Result<T, NoRoute>,
     ) -> Result<T, NoRoute> {
         let (mut nodes, member) = (lock(&self.nodes), member(node));
-        let known = nodes.entry(member).or_insert_with(|| Known {
+        let known = nodes.entry(member).or_insert_with(|| KnownNode {
             id: Box::new(node.clone()),
             _name: self.names.add(member, node),
             named: HashMap::new(),
@@ -156,7 +156,7 @@ impl Directory {
             urls: Vec::new(),
             fault: None,
             is_remote: false,
-            news: News::None,
+            change: AddressChange::None,
         });
         // Groups may have different types for the same id.
         match known.id.downcast_ref::<I>().filter(|other| *other != node) {
@@ -187,9 +187,9 @@ impl Directory {
         // A call to the node reports the error.
         let _ = self.with(node, |member, known| {
             known.unreported.insert(group);
-            let is_news = known.named.get(&group).is_none_or(|old| is_newer && old != address);
+            let is_changed = known.named.get(&group).is_none_or(|old| is_newer && old != address);
             // A node without an address, such as `EmptyNode`, leaves it to the application.
-            if is_news && !address.is_empty() {
+            if is_changed && !address.is_empty() {
                 if known.named.insert(group, address.to_owned()).is_some() {
                     known.leave_old_addresses();
                 }
@@ -199,12 +199,12 @@ impl Directory {
         });
     }
 
-    fn add_address(&self, member: MemberId, known: &mut Known, address: &str) {
+    fn add_address(&self, member: MemberId, known: &mut KnownNode, address: &str) {
         match parse(address, self.has_tls) {
             Ok(url) if !known.urls.contains(&url) => {
                 known.urls.truncate(URLS_MAX - 1);
                 known.urls.insert(0, url);
-                (known.fault, known.news) = (None, known.news.max(News::Address));
+                (known.fault, known.change) = (None, known.change.max(AddressChange::Address));
             }
             Err(fault) if known.urls.is_empty() => {
                 known.set_fault(member, Some(NoRoute::address(fault)))
@@ -221,7 +221,7 @@ impl Directory {
         }
     }
 
-    fn update_peer(&self, member: MemberId, known: &mut Known) -> Result<(), NoRoute> {
+    fn update_peer(&self, member: MemberId, known: &mut KnownNode) -> Result<(), NoRoute> {
         self.transport.peer(member).map_or(Ok(()), |_| self.set_peer(member, known))
     }
 
@@ -258,7 +258,7 @@ impl Directory {
         })
     }
 
-    fn set_remote(&self, member: MemberId, known: &mut Known) {
+    fn set_remote(&self, member: MemberId, known: &mut KnownNode) {
         known.is_remote = true;
         if !known.urls.is_empty() {
             let added = self.transport.add_remote(member, &known.urls);
@@ -266,17 +266,19 @@ impl Directory {
         }
     }
 
-    fn lacks_address(&self, member: MemberId, known: &Known) -> bool {
+    fn lacks_address(&self, member: MemberId, known: &KnownNode) -> bool {
         known.urls.is_empty() && known.fault.is_none() && self.transport.peer(member).is_none()
     }
 
-    fn set_peer(&self, member: MemberId, known: &mut Known) -> Result<(), NoRoute> {
+    fn set_peer(&self, member: MemberId, known: &mut KnownNode) -> Result<(), NoRoute> {
         let is_peer = self.transport.peer(member).is_some();
-        let set = match std::mem::replace(&mut known.news, News::None) {
+        let set = match std::mem::replace(&mut known.change, AddressChange::None) {
             _ if known.urls.is_empty() => None,
-            News::None if is_peer => None,
+            AddressChange::None if is_peer => None,
             // The address that a leader has announced may be the right one, so its streams must stay.
-            News::Address if is_peer => Some(self.transport.update_peer(member, &known.urls)),
+            AddressChange::Address if is_peer => {
+                Some(self.transport.update_peer(member, &known.urls))
+            }
             _ => Some(self.transport.set_peer(member, &known.urls)),
         };
         if let Some(set) = set {
@@ -286,7 +288,7 @@ impl Directory {
         let Some(fault) = &known.fault else { return Ok(()) };
         // The node has left its old address, even if the new one is wrong.
         let _ = self.transport.update_peer(member, &[]);
-        known.news = News::Move;
+        known.change = AddressChange::Move;
         Err(fault.clone())
     }
 
@@ -313,7 +315,7 @@ impl Directory {
         group: GroupId,
         hosts: &[MemberId],
         voters: &[MemberId],
-        lifts: Lifts,
+        unban: Unban,
     ) {
         let (is_shared, votes) = (hosts.contains(&self.local), voters.contains(&self.local));
         lock(&self.nodes).retain(|&member, known| {
@@ -326,8 +328,8 @@ impl Directory {
                 true => known.groups.insert(group, is_shared),
                 false => known.groups.remove(&group),
             };
-            let lifts = lifts == Lifts::All || (lifts == Lifts::Added && before.is_none());
-            if is_named && lifts {
+            let unban = unban == Unban::All || (unban == Unban::Added && before.is_none());
+            if is_named && unban {
                 self.lift_ban(member, known);
             }
             if is_named || before.is_some() {
@@ -340,7 +342,7 @@ impl Directory {
         });
     }
 
-    fn lift_ban(&self, member: MemberId, known: &mut Known) {
+    fn lift_ban(&self, member: MemberId, known: &mut KnownNode) {
         match self.transport.is_banned(member) {
             false => {}
             true if known.urls.is_empty() => self.transport.forget_peer(member),
@@ -349,14 +351,14 @@ impl Directory {
         }
     }
 
-    fn tell_need(&self, member: MemberId, known: &mut Known) {
+    fn tell_need(&self, member: MemberId, known: &mut KnownNode) {
         known.is_remote &= known.is_needed();
         self.transport.set_named(member, known.is_needed());
         self.transport.set_watched(member, !known.votes_in.is_empty());
     }
 
     pub(crate) fn forget(&self, group: GroupId) {
-        self.follow(group, &[], &[], Lifts::None);
+        self.follow(group, &[], &[], Unban::None);
         lock(&self.nodes).values_mut().for_each(|known| drop(known.named.remove(&group)));
     }
 }

@@ -1,6 +1,6 @@
 //! Handles what belongs to no group of a host, so that a caller learns why its call has failed.
 
-use super::groups::{Groups, no_replica};
+use super::groups::{Groups, no_such_node};
 use crate::mutex::lock;
 use crate::wire;
 use raftwire::raftpb::Message;
@@ -51,12 +51,12 @@ impl MessageHandler<Message> for Fallback {
             let _ = self.transport.send_in(group, peer, &Message { to: message.to, ..failure });
             return;
         }
-        // Only the failure above is sent in the inbox of a replica.
+        // Only the failure above is sent in the inbox of a node.
         let Some(group) = lock(&self.groups.inboxes).get(&group).copied() else { return };
         let Some(calls) = lock(&self.groups.all).get(&group).map(|it| it.calls.clone()) else {
             return;
         };
-        calls.answer(peer, Message { to: message.to, ..wire::failure(no_replica(group)) });
+        calls.answer(peer, Message { to: message.to, ..wire::failure(no_such_node(group)) });
     }
 
     fn expect_snapshot(&self, group: GroupId) -> io::Result<Option<watch::Receiver<()>>> {
@@ -87,7 +87,7 @@ impl MessageHandler<Message> for Fallback {
                     self.interrupt_appends(*peer);
                 }
             }
-            // A request to a replica carries the id of that replica's inbox as its group. The router has no handler for that id.
+            // A request to a node with its own inbox carries that inbox as its group. The router has no handler for that id.
             Event::Lost { peer, groups, .. } => {
                 let known = |inbox| lock(&self.groups.inboxes).get(inbox).copied();
                 let calls = |group| lock(&self.groups.all).get(&group).map(|it| it.calls.clone());

@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// The leader's side of a forwarder.
 pub(crate) trait Forwarded: Send + Sync {
@@ -28,7 +28,7 @@ pub(crate) type OpenWrite = watch::Receiver<()>;
 
 pub(crate) struct Group {
     pub(crate) calls: Arc<Calls>,
-    /// The group of the transport in which requests arrive. Only a replica has its own.
+    /// The group of the transport in which requests arrive. A node with another id than its host has its own.
     pub(crate) inbox: GroupId,
     /// Takes the writes and reads of other nodes. The sender makes each [`OpenWrite`].
     forwarded: Option<(Arc<dyn Forwarded>, watch::Sender<()>)>,
@@ -56,7 +56,7 @@ impl Group {
 #[derive(Default)]
 pub(crate) struct Groups {
     pub(crate) all: Mutex<FxHashMap<GroupId, Group>>,
-    /// The group for the inbox of each known replica, also of those on other hosts.
+    /// The group for the inbox of each known node that has its own, also on other hosts.
     pub(crate) inboxes: Mutex<FxHashMap<GroupId, GroupId>>,
 }
 
@@ -68,7 +68,7 @@ impl Groups {
     ) -> Result<(Arc<dyn Forwarded>, OpenWrite), String> {
         let group = lock(&self.inboxes).get(&inbox).copied().unwrap_or(inbox);
         match lock(&self.all).get(&group) {
-            Some(Group { inbox: other, .. }) if *other != inbox => Err(no_replica(group)),
+            Some(Group { inbox: other, .. }) if *other != inbox => Err(no_such_node(group)),
             Some(Group { forwarded: Some((it, writes)), .. }) => {
                 Ok((it.clone(), writes.subscribe()))
             }
@@ -77,7 +77,7 @@ impl Groups {
     }
 }
 
-pub(crate) fn no_replica(group: GroupId) -> String {
+pub(crate) fn no_such_node(group: GroupId) -> String {
     let causes = "it was replaced, or has not called Network::with_replica";
     format!("its host has no such replica of group {}: {causes}", group.0)
 }

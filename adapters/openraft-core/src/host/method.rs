@@ -1,6 +1,6 @@
 //! An application's own calls between nodes.
 
-use super::Host;
+use super::SharedHost;
 use super::config::HostConfig;
 use crate::error::{Error, ErrorKind};
 use crate::format::{BoxError, Coder, Format};
@@ -88,9 +88,8 @@ impl HostConfig {
     }
 }
 
-#[doc(hidden)]
-impl Host {
-    pub fn answer<Q: 'static, A: 'static, F>(
+impl SharedHost {
+    pub(crate) fn answer<Q: 'static, A: 'static, F>(
         &self,
         method: Method<Q, A>,
         handler: impl Fn(Q) -> F + Send + Sync + 'static,
@@ -108,7 +107,7 @@ impl Host {
         });
     }
 
-    pub async fn call<I: NodeId, Q, A>(
+    pub(crate) async fn call<I: NodeId, Q, A>(
         &self,
         node: &I,
         method: Method<Q, A>,
@@ -127,7 +126,7 @@ impl Host {
         }
     }
 
-    pub fn add_node<I: NodeId>(&self, node: &I, address: &str) -> Result<(), Error> {
+    pub(crate) fn add_node<I: NodeId>(&self, node: &I, address: &str) -> Result<(), Error> {
         let added = self.directory.set(node, address);
         let added = added.and_then(|()| self.directory.reach(node));
         added.map(drop).map_err(|fault| Error::new(fault.kind, node, fault.reason, false))

@@ -2,12 +2,10 @@
 //!
 //! Nothing here depends on the types of a raft.
 
-#[doc(hidden)]
 pub(crate) mod calls;
 pub(crate) mod config;
 pub(crate) mod directory;
 mod fallback;
-#[doc(hidden)]
 pub(crate) mod groups;
 mod heartbeats;
 pub(crate) mod method;
@@ -34,15 +32,14 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
-/// The inside of the `Host` of each adapter, which documents the methods.
-#[doc(hidden)]
+/// What the `Host` of each release wraps. That type documents the methods.
 #[derive(Clone, Debug)]
-pub struct Host {
-    pub id: MemberId,
-    pub url: PeerUrl,
-    pub transport: Transport<Message>,
-    pub runtime: Handle,
-    pub snapshot_limits: SnapshotLimits,
+pub(crate) struct SharedHost {
+    pub(crate) id: MemberId,
+    pub(crate) url: PeerUrl,
+    pub(crate) transport: Transport<Message>,
+    pub(crate) runtime: Handle,
+    pub(crate) snapshot_limits: SnapshotLimits,
     pub(crate) call_bytes_max: usize,
     pub(crate) fallback: Arc<Fallback>,
     pub(crate) directory: Arc<Directory>,
@@ -55,7 +52,7 @@ pub struct Host {
 }
 
 /// Removes the groups of a host whose runtime ends before the host has stopped. A task holds it.
-struct RemoveOnDrop(Host);
+struct RemoveOnDrop(SharedHost);
 
 impl RemoveOnDrop {
     async fn wait(&self) {
@@ -69,8 +66,8 @@ impl Drop for RemoveOnDrop {
     }
 }
 
-impl Host {
-    pub fn listen(
+impl SharedHost {
+    pub(crate) fn listen(
         node: u64,
         cluster: ClusterId,
         address: impl ToSocketAddrs,
@@ -86,7 +83,7 @@ impl Host {
         Self::start(config, Some(listener))
     }
 
-    pub fn bind(config: HostConfig, address: impl ToSocketAddrs) -> io::Result<Self> {
+    pub(crate) fn bind(config: HostConfig, address: impl ToSocketAddrs) -> io::Result<Self> {
         let addresses: Vec<_> = address.to_socket_addrs()?.collect();
         let listener = TcpListener::bind(&addresses[..]).map_err(|error| {
             io::Error::new(error.kind(), format!("cannot listen at {addresses:?}: {error}"))
@@ -95,11 +92,11 @@ impl Host {
         Self::start(config, Some(listener)).map_err(invalid)
     }
 
-    pub fn unbound(config: HostConfig) -> io::Result<Self> {
+    pub(crate) fn unbound(config: HostConfig) -> io::Result<Self> {
         Self::start(config.finish(None).map_err(invalid)?, None).map_err(invalid)
     }
 
-    pub fn start(
+    pub(crate) fn start(
         mut config: TransportConfig,
         listener: Option<TcpListener>,
     ) -> Result<Self, TransportError> {
@@ -183,7 +180,7 @@ impl Host {
             && self.transport.is_presumed_old(member) == Some(true)
     }
 
-    pub fn detect_old_peers(&self) {
+    pub(crate) fn detect_old_peers(&self) {
         self.is_switching.store(true, Relaxed);
         self.transport.detect_old_peers();
     }
@@ -201,14 +198,14 @@ impl Host {
             && self.needs_old_network(error.peer)
     }
 
-    pub fn remove(&self, group: GroupId) {
+    pub(crate) fn remove(&self, group: GroupId) {
         self.close_inbox(group);
         lock(&self.groups.all).remove(&group);
         self.router.remove(group);
         self.directory.forget(group);
     }
 
-    /// Ends the requests to the replica of a group, if it has one.
+    /// Ends the requests to a group's node, if that has its own inbox.
     pub(crate) fn close_inbox(&self, group: GroupId) {
         let inbox = lock(&self.groups.all).get(&group).map(|it| it.inbox);
         if let Some(inbox) = inbox.filter(|inbox| *inbox != group) {
@@ -217,12 +214,12 @@ impl Host {
         }
     }
 
-    pub async fn stop(&self) {
+    pub(crate) async fn stop(&self) {
         self.transport.stop().await;
         self.remove_all();
     }
 
-    pub fn abort(&self) {
+    pub(crate) fn abort(&self) {
         self.transport.abort();
         self.remove_all();
     }

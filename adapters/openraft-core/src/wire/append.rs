@@ -13,7 +13,7 @@
 //!         call    node 2          term 3     9 + 1   count
 //! ```
 //!
-//! The adapters' test `writes_the_bytes_that_running_nodes_expect` writes these bytes, and those of two appends.
+//! The test `writes_the_bytes_that_running_nodes_expect` writes these bytes, and those of two appends.
 //!
 //! ```
 //! # use raftwire::raftpb::{Message, Wire};
@@ -25,7 +25,7 @@
 use super::details::{Details, Hint, decode, encode};
 use super::id::{from_number, to_number};
 use super::parts::{OTHER_TYPES, check_leader, check_sender, term};
-use super::recent::Recent;
+use super::recent::RecentEntries;
 use super::release::{Content, Release};
 use super::{ANSWER, Codec, failure, read_details};
 use crate::format::{BoxError, CommandEncoder, SPARES};
@@ -47,19 +47,19 @@ const OTHER_ENTRIES: &str = "give all nodes the same types Entry and Payload";
 
 /// An append or a heartbeat to send.
 #[derive(Debug)]
-pub struct Append<'a, R: Release> {
-    pub vote: &'a R::Vote,
-    pub prev: Option<&'a R::LogId>,
-    pub entries: &'a [R::Entry],
-    pub commit: Option<&'a R::LogId>,
+pub(crate) struct Append<'a, R: Release> {
+    pub(crate) vote: &'a R::Vote,
+    pub(crate) prev: Option<&'a R::LogId>,
+    pub(crate) entries: &'a [R::Entry],
+    pub(crate) commit: Option<&'a R::LogId>,
 }
 
 /// The message for the first `count` entries of an [`Append`].
 #[derive(Debug)]
-pub struct Encoded {
-    pub message: Message,
-    pub count: usize,
-    pub bytes: usize,
+pub(crate) struct Encoded {
+    pub(crate) message: Message,
+    pub(crate) count: usize,
+    pub(crate) bytes: usize,
 }
 
 /// The error for an entry that cannot be encoded, or would arrive changed.
@@ -80,16 +80,16 @@ impl std::error::Error for Unsendable {}
 
 /// An append or a heartbeat that has arrived.
 #[derive(Debug)]
-pub struct Received<R: Release> {
-    pub vote: R::Vote,
-    pub prev: Option<R::LogId>,
-    pub entries: Vec<R::Entry>,
-    pub commit: Option<R::LogId>,
+pub(crate) struct Received<R: Release> {
+    pub(crate) vote: R::Vote,
+    pub(crate) prev: Option<R::LogId>,
+    pub(crate) entries: Vec<R::Entry>,
+    pub(crate) commit: Option<R::LogId>,
 }
 
 /// What a follower did with an append.
 #[derive(Debug)]
-pub enum Outcome<R: Release> {
+pub(crate) enum Outcome<R: Release> {
     /// Its log now matches up to this id.
     Accepted(Option<R::LogId>),
     Conflict(R::LogId),
@@ -118,7 +118,7 @@ impl<R: Release> Codec<R> {
         if R::HAS_OWN_ENTRIES { EntryType::CONF_CHANGE } else { EntryType::NORMAL };
 
     /// Encodes entries until they have `REQUEST_BYTES`. `message_type` tells an append from a heartbeat.
-    pub fn append(
+    pub(crate) fn append(
         &self,
         message_type: MessageType,
         append: Append<'_, R>,
@@ -133,7 +133,7 @@ impl<R: Release> Codec<R> {
         &self,
         message_type: MessageType,
         Append { vote, prev, entries, commit }: Append<'_, R>,
-        mut recent: Option<&mut Recent<R>>,
+        mut recent: Option<&mut RecentEntries<R>>,
         is_checked: bool,
     ) -> Result<Encoded, BoxError> {
         // A dropped message returns its list to this pool.
@@ -228,7 +228,7 @@ impl<R: Release> Codec<R> {
         Ok(Entry { entry_type, term: term(&leader)?, index: index.saturating_add(1), data })
     }
 
-    pub fn read_append(
+    pub(crate) fn read_append(
         &self,
         peer: MemberId,
         mut message: Message,
@@ -293,7 +293,7 @@ impl<R: Release> Codec<R> {
     }
 
     /// Returns the answer to the next `count` requests of a call. `outcome` is that of the last one.
-    pub fn append_answer(&self, count: u64, outcome: &Outcome<R>) -> Message {
+    pub(crate) fn append_answer(&self, count: u64, outcome: &Outcome<R>) -> Message {
         let answer = Message { message_type: ANSWER, commit: count, ..Message::default() };
         let of_log_id =
             |id| self.log_id(Some(id)).map(|log_id| Details { log_id, ..Details::default() });
@@ -319,7 +319,10 @@ impl<R: Release> Codec<R> {
         details.map_or_else(failure, |it| Message { reject, context: encode(&it), ..answer })
     }
 
-    pub fn read_append_answer(&self, answer: &Message) -> Result<(u64, Outcome<R>), BoxError> {
+    pub(crate) fn read_append_answer(
+        &self,
+        answer: &Message,
+    ) -> Result<(u64, Outcome<R>), BoxError> {
         if !answer.reject && answer.context.is_none() {
             let last = read_fields::<R>(answer.log_term, &from_number(answer.from.0), answer.index);
             return Ok((answer.commit, Outcome::Accepted(last?)));

@@ -4,15 +4,14 @@ use raftwire::MemberId;
 use std::any::Any;
 use std::fmt::{Debug, Display};
 
-/// What all releases demand of the id of a node.
-#[doc(hidden)]
+/// The id of a node. It is implemented for every type that openraft accepts as an id.
 pub trait NodeId: Clone + Ord + Debug + Display + Send + Sync + 'static {}
 
 impl<I: Clone + Ord + Debug + Display + Send + Sync + 'static> NodeId for I {}
 
 /// The transport has no member 0, so node 0 is member `u64::MAX`. This function is its own inverse.
 #[must_use]
-pub const fn member_id(node: u64) -> MemberId {
+pub(crate) const fn member_id(node: u64) -> MemberId {
     MemberId(match node {
         0 => u64::MAX,
         u64::MAX => 0,

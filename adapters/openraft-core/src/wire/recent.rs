@@ -12,7 +12,7 @@ const BYTES_MAX: usize = 2 << 20;
 /// but checks it only once.
 const LONE_BYTES_MIN: usize = 4 << 10;
 
-pub(crate) struct Recent<R: Release> {
+pub(crate) struct RecentEntries<R: Release> {
     /// Entries with consecutive indexes, each with its log id and the number of followers that have not taken it.
     entries: VecDeque<(R::LogId, Entry, usize)>,
     /// The last single entry that was too small to keep.
@@ -25,7 +25,7 @@ pub(crate) struct Recent<R: Release> {
     will_expire: bool,
 }
 
-impl<R: Release> Recent<R> {
+impl<R: Release> RecentEntries<R> {
     pub(crate) const fn new() -> Self {
         Self {
             entries: VecDeque::new(),

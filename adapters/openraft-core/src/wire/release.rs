@@ -7,23 +7,23 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The leader in a vote or a log id.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Leader<'a, I: Clone> {
+pub(crate) struct Leader<'a, I: Clone> {
     /// `None` if the application's term does not fit into a `u64`.
-    pub term: Option<u64>,
+    pub(crate) term: Option<u64>,
     /// `None` where a term has only one leader, so that the term is enough.
-    pub node: Option<Cow<'a, I>>,
+    pub(crate) node: Option<Cow<'a, I>>,
 }
 
 /// What an entry holds.
 #[derive(Debug)]
-pub enum Content<C, M> {
+pub(crate) enum Content<C, M> {
     Blank,
     Command(C),
     Membership(M),
 }
 
 impl<C, M> Content<C, M> {
-    pub fn map_membership<T>(self, convert: impl FnOnce(M) -> T) -> Content<C, T> {
+    pub(crate) fn map_membership<T>(self, convert: impl FnOnce(M) -> T) -> Content<C, T> {
         match self {
             Self::Blank => Content::Blank,
             Self::Command(command) => Content::Command(command),
@@ -33,7 +33,7 @@ impl<C, M> Content<C, M> {
 }
 
 /// The types of one application with one release. A function returns `None` if its parts are not valid.
-pub trait Release: 'static {
+pub(crate) trait Release: 'static {
     type Id: NodeId;
     type Node: PartialEq;
     type Command: Send;

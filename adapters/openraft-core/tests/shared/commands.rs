@@ -7,7 +7,7 @@ use crate::adapter::{BoxError, ErrorKind, Format, GroupId, Serde, member_of};
 use crate::store::{Command, Odd, Value};
 use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
-use raftwire_openraft_core::internal::RoundTrip;
+use raftwire_openraft_core::RoundTrip;
 use raftwire_testkit::links::Links;
 use std::cell::Cell;
 use tokio::time::{sleep, timeout};

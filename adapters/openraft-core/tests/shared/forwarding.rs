@@ -8,7 +8,7 @@ use crate::store::Command;
 use crate::{Network, log};
 use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
-use raftwire_openraft_core::internal::RoundTrip;
+use raftwire_openraft_core::RoundTrip;
 use raftwire_testkit::links::Links;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};

@@ -1,4 +1,4 @@
-//! The tests that both adapters pass. Each adapter includes this module, and brings `adapter`, `store` and `Types`.
+//! The tests that both releases pass. The test program of each release brings `openraft`, `adapter`, `store` and `Types`.
 
 mod allocations;
 pub(crate) mod batches;
@@ -16,6 +16,7 @@ mod reads;
 mod replicas;
 pub(crate) mod simulated;
 mod snapshots;
+pub(crate) mod state;
 mod stragglers;
 pub(crate) mod switching;
 mod tls;

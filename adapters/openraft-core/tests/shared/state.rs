@@ -1,14 +1,12 @@
-//! The state of the tests, and its commands. Each adapter's `store` includes this module.
+//! The state of the tests, and its commands.
 
-#![allow(unreachable_pub, reason = "the documentation uses the module too")]
-
-use raftwire_openraft_core::{Format, Serde};
+use crate::adapter::{Format, Serde};
 use raftwire_services::State;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Default)]
-pub struct Pairs {
-    pub pairs: BTreeMap<String, String>,
+pub(crate) struct Pairs {
+    pub(crate) pairs: BTreeMap<String, String>,
 }
 
 impl State for Pairs {
@@ -22,7 +20,7 @@ impl State for Pairs {
 }
 
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
-pub enum Command {
+pub(crate) enum Command {
     Put {
         key: String,
         value: String,
@@ -44,7 +42,7 @@ pub enum Command {
 /// Values that are hard for a format.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 #[serde(tag = "op")]
-pub enum Odd {
+pub(crate) enum Odd {
     Set {
         value: Value,
     },
@@ -64,7 +62,7 @@ pub enum Odd {
 
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 #[serde(untagged)]
-pub enum Value {
+pub(crate) enum Value {
     Text(String),
     Blob(bytes::Bytes),
     Small(u32),
@@ -78,7 +76,7 @@ fn present<'a, D: serde::Deserializer<'a>>(reader: D) -> Result<Option<Option<u3
 
 impl Command {
     /// Returns the old value.
-    pub fn apply(self, pairs: &mut BTreeMap<String, String>) -> Option<String> {
+    pub(crate) fn apply(self, pairs: &mut BTreeMap<String, String>) -> Option<String> {
         match self {
             Self::Put { key, value } => return pairs.insert(key, value),
             Self::Delete(key) => return pairs.remove(&key),

@@ -1,6 +1,6 @@
 //! A node that switches between an old network and raftwire. `adapters/switch-tests` does so with processes.
 //!
-//! Each adapter implements openraft's trait of a client for [`Stuck`].
+//! The tests of each release implement openraft's trait of a client for [`Stuck`].
 
 use super::cluster::{MINUTE, Node, URL, WAIT, address, bind, config, put, settings, until};
 use super::lines::Lines;

@@ -2,7 +2,9 @@
 
 mod limits;
 
-use super::{BoxError, Check, Fault, Format, RoundTrip, Write, tagged};
+use super::error::FormatError;
+use super::tagged;
+use super::traits::{BoxError, Check, Format, RoundTrip, Write};
 use bytes::{Bytes, BytesMut};
 use limits::Limited;
 use postcard::{DecodeError, DeserializerError, SerializerError, UnexpectedEnd};
@@ -56,7 +58,7 @@ fn explain_writing<T>(error: SerializerError<Infallible, Infallible>) -> BoxErro
 }
 
 fn fault<T>(cause: impl Display) -> BoxError {
-    Fault::new(cause).within([type_name::<T>()]).into()
+    FormatError::new(cause).within([type_name::<T>()]).into()
 }
 
 fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, BoxError> {

@@ -6,7 +6,7 @@
 //! So this module learns what a field is from probes: tiny messages that have only that field. Each thread keeps what it has
 //! learned. A received message then costs one pass over its keys, and is never printed.
 
-use super::Fault;
+use crate::format::error::FormatError;
 use prost::Message;
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
 use std::any::TypeId;
@@ -48,7 +48,7 @@ thread_local! {
 /// `T` must have decoded `bytes`.
 pub(super) fn refuse_unknown<T: Message + Default + Debug + 'static>(
     mut bytes: &[u8],
-) -> Result<(), Fault> {
+) -> Result<(), FormatError> {
     let (mut types, learned) = LEARNED.take();
     let print = |bytes: &[u8]| Some(format!("{:?}", T::decode(bytes).ok()?));
     let mut walk = Walk { print, learned };
@@ -74,7 +74,7 @@ impl Walk {
         bytes: &mut &[u8],
         fields: &mut Fields,
         outer: Option<&Path<'_>>,
-    ) -> Option<Fault> {
+    ) -> Option<FormatError> {
         while !bytes.is_empty() {
             let (tag, wire_type) = decode_key(bytes).ok()?;
             let len = match wire_type {
@@ -107,7 +107,12 @@ impl Walk {
     }
 
     /// Checks one value, or a packed list.
-    fn values(&mut self, mut bytes: &[u8], field: &mut Enum, path: &Path<'_>) -> Option<Fault> {
+    fn values(
+        &mut self,
+        mut bytes: &[u8],
+        field: &mut Enum,
+        path: &Path<'_>,
+    ) -> Option<FormatError> {
         while !bytes.is_empty() {
             #[allow(clippy::cast_possible_truncation, reason = "prost reads an enum in this way")]
             let value = decode_varint(&mut bytes).ok()? as i32;
@@ -120,7 +125,9 @@ impl Walk {
                     field.around.0.rsplit([' ', '{']).filter_map(|it| it.strip_suffix(':'));
                 let name = words.find(|it| is_name(it) && *it != "false");
                 let name = name.unwrap_or("a field");
-                return Some(Fault::new(format_args!("unknown value of the enum in `{name}`")));
+                return Some(FormatError::new(format_args!(
+                    "unknown value of the enum in `{name}`"
+                )));
             }
             field.known.insert(value);
             self.learned += 1;

@@ -5,7 +5,8 @@ mod enums;
 #[cfg(test)]
 mod tests;
 
-use super::{BoxError, Check, Fault, Format, RoundTrip, Write};
+use super::error::FormatError;
+use super::traits::{BoxError, Check, Format, RoundTrip, Write};
 use bytes::Bytes;
 use prost::{DecodeError, Message};
 use std::any::type_name;
@@ -36,13 +37,15 @@ impl<T: Message + Default + Debug + 'static> Format<T> for Prost {
     }
 }
 
-fn read<T: Message + Default + Debug + 'static>(bytes: &[u8]) -> Result<T, Fault> {
+fn read<T: Message + Default + Debug + 'static>(bytes: &[u8]) -> Result<T, FormatError> {
     // From a slice, fields of type `Bytes` are copied. So a small field does not keep its whole command alive.
     let value = T::decode(bytes).map_err(|error| without_values(&error))?;
     // prost has written the bytes too, so each known field has the same length again.
     if let lost @ 1.. = bytes.len().saturating_sub(value.encoded_len()) {
         let sent = bytes.len();
-        return Err(Fault::new(format_args!("unknown fields have {lost} of its {sent} bytes")));
+        return Err(FormatError::new(format_args!(
+            "unknown fields have {lost} of its {sent} bytes"
+        )));
     }
     enums::refuse_unknown::<T>(bytes)?;
     Ok(value)
@@ -50,12 +53,12 @@ fn read<T: Message + Default + Debug + 'static>(bytes: &[u8]) -> Result<T, Fault
 
 /// Keeps the kind and the fields of an error. prost's own text may quote bytes of the message as a number.
 #[cold]
-fn without_values(error: &DecodeError) -> Fault {
+fn without_values(error: &DecodeError) -> FormatError {
     // The text is `DecodeError { description: Kind { .. }, stack: [("Message", "field"), ..] }`.
     let text = format!("{error:?}");
     let kind = text.split_once("description: ").and_then(|it| it.1.split([' ', ',']).next());
     let stack = text.rsplit_once("stack: ").map_or("", |it| it.1);
     let mut cause = format!("invalid protobuf: {}", kind.unwrap_or_default());
     stack.split('"').skip(3).step_by(4).for_each(|field| cause.extend([" in ", field]));
-    Fault::new(cause)
+    FormatError::new(cause)
 }

@@ -2,7 +2,7 @@
 //!
 //! serde passes a `Vec<u8>` as single values. The compiler evaluates these tests of types, so other types pay nothing.
 
-use super::{Error, Result};
+use super::tags::{Error, Result};
 use serde::de::{Deserialize, Deserializer, Visitor};
 use serde::ser::{self, Impossible, Serialize, Serializer};
 use std::any::TypeId;

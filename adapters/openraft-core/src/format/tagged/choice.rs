@@ -13,9 +13,9 @@
 use super::digest::{is_same, is_unchanged};
 use super::outline::{Doubt, Outline, Position};
 use super::read::{Reading, read_as};
-use super::write::write_to;
-use super::*;
-use crate::format::RoundTrip;
+use super::tags::*;
+use super::write::{write_to, write_within};
+use crate::format::traits::RoundTrip;
 use bytes::{Bytes, BytesMut};
 use serde::Serialize;
 use serde::de::DeserializeOwned;

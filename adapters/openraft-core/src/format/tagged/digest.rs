@@ -3,7 +3,8 @@
 //! Unlike the encoded bytes, the hash covers the names of types and the sizes of numbers. It ignores the order of lists and maps,
 //! because two equal `HashSet`s have different orders.
 
-use super::{Error, Result, bulk};
+use super::bulk;
+use super::tags::{Error, Result};
 use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 use serde::ser::{self, Serialize, Serializer};
 use std::any::type_name;

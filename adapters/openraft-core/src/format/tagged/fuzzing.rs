@@ -10,8 +10,10 @@
 mod session;
 
 use super::read::{RAW_JSON, read_as};
-use super::{DEPTH_MAX, JSON_SCALARS, STORED_DEPTH_MAX, write, write_within};
-use crate::format::{Format, Serde};
+use super::tags::{DEPTH_MAX, JSON_SCALARS, STORED_DEPTH_MAX};
+use super::write::{write, write_within};
+use crate::format::serde_format::Serde;
+use crate::format::traits::Format;
 use bytes::Bytes;
 use raftwire::fuzzing::{Body, Choices, Env};
 use serde::de::value::MapAccessDeserializer;
@@ -153,7 +155,7 @@ fn survives_encoding(command: &Command) {
     if write(command).is_err() {
         return;
     }
-    let (for_leader, copy) = super::check(command).expect("check");
+    let (for_leader, copy) = super::choice::check(command).expect("check");
     assert_same(&copy, command);
     for bytes in [for_leader, Serde::encode(command).expect("encode")] {
         assert_same(&Serde::decode(bytes).expect("decode"), command);

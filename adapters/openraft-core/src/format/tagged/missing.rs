@@ -2,7 +2,7 @@
 
 use super::digest::{Names, hash, mix};
 use super::outline::{Field, Outline};
-use super::*;
+use super::tags::*;
 use std::collections::{HashMap, HashSet};
 
 /// Returns the fields of `sent` that `kept` may lack.

@@ -6,7 +6,7 @@
 use super::digest::{Shape, digest};
 use super::outline::{Outline, Text};
 use super::read::{Reader, Reading, read_as};
-use super::*;
+use super::tags::*;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::{HashMap, HashSet};

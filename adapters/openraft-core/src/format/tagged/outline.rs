@@ -2,7 +2,7 @@
 
 use super::digest::{Shape, hash, mix};
 use super::read::Reader;
-use super::*;
+use super::tags::*;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 

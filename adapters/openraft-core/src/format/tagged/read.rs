@@ -1,7 +1,8 @@
 //! Reads a value from untrusted bytes.
 
+use super::bulk;
+use super::tags::*;
 use super::text_key::TextKey;
-use super::*;
 use serde::Deserialize;
 use serde::de::value::{SeqDeserializer, StrDeserializer};
 use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer};

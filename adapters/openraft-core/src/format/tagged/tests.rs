@@ -1,4 +1,5 @@
 use super::read::read_as;
+use super::tags::*;
 use super::*;
 use bytes::Bytes;
 use proptest::prelude::*;

@@ -1,6 +1,6 @@
 //! Shows the key of a map as `serde_json` does.
 
-use super::{Error, Result};
+use super::tags::{Error, Result};
 use serde::de::{Deserializer, IntoDeserializer, Visitor};
 use std::borrow::Cow;
 

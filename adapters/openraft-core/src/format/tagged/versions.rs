@@ -2,6 +2,7 @@
 //!
 //! The commit b50fa996 writes the bytes in this file. Never change them.
 
+use super::tags::{NEEDS_STYLE, Result};
 use super::tests::cause;
 use super::*;
 use crate::format::{Format, Serde};

@@ -1,6 +1,7 @@
 //! Writes a value.
 
-use super::*;
+use super::bulk;
+use super::tags::*;
 use bytes::BytesMut;
 use serde::ser::{self, Serialize, Serializer};
 use std::any::type_name;

@@ -1,0 +1,199 @@
+//! The state that all clones and tasks of a forwarder share.
+
+use super::local_raft::LocalRaft;
+use super::order::{Checked, WriteOrder, WriteTarget};
+use super::packing::Packing;
+use super::restart::RestartGuard;
+use crate::error::{Error, ErrorKind};
+use crate::format::{BoxError, Coder};
+use crate::group::local_node::LocalNode;
+use crate::group::placement::Route;
+use crate::host::groups::OpenWrite;
+use crate::mutex::lock;
+use crate::wire::forwarded::Answer;
+use crate::wire::id::member;
+use crate::wire::release::Release;
+use bytes::{Bytes, BytesMut};
+use raftwire::MemberId;
+use raftwire::transport::{Call, CallError, CallErrorKind};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+/// Commands and answers up to this size share a block of memory, here and in the transport.
+const SHARED_BYTES_MAX: usize = 2 << 10;
+const BLOCK_BYTES: usize = 8 << 10;
+
+/// What all clones of a forwarder have in common.
+pub(super) struct Shared<R: Release, T> {
+    pub(super) local: Arc<LocalNode<R>>,
+    pub(super) raft: Arc<dyn LocalRaft<R, T>>,
+    pub(super) restart: RestartGuard<R>,
+    pub(super) responses: Coder<T>,
+    pub(super) order: Mutex<WriteOrder<R, T>>,
+    /// Whether this node was the leader at its last write.
+    ///
+    /// The next write uses this as a hint for preparing its command. A wrong hint only costs time.
+    pub(super) was_leader: AtomicBool,
+    /// Wakes the task that dispatches the writes.
+    pub(super) wakes: mpsc::Sender<()>,
+    /// Takes the results of the calls that carry writes.
+    pub(super) sink: Sink,
+    /// The channel is unbounded, because its receiver empties it without waiting for raft.
+    pub(super) intake: mpsc::UnboundedSender<Request<R>>,
+    pub(super) block: Mutex<BytesMut>,
+    pub(super) packing: Mutex<Option<Packing<R::Command, T>>>,
+}
+
+type Sink = Arc<dyn Fn(u64, Result<Bytes, (CallErrorKind, bool)>) + Send + Sync>;
+
+/// A write in the queue of the intake.
+pub(super) struct Request<R: Release> {
+    pub(super) owner: Owner<R>,
+    pub(super) copy: Option<Checked<R>>,
+}
+
+pub(super) enum Owner<R: Release> {
+    /// A write of this node: its number, and the leader of its current attempt.
+    Own(u64, Arc<WriteTarget<R>>),
+    Remote(Remote),
+}
+
+/// The write of another node. Dropping it fails the call.
+pub(super) struct Remote {
+    pub(super) call: Option<Call>,
+    pub(super) _open: OpenWrite,
+}
+
+impl Drop for Remote {
+    fn drop(&mut self) {
+        self.call.take().inspect(|call| call.answer(Err("its forwarder has stopped".to_owned())));
+    }
+}
+
+/// A failed attempt.
+pub(super) enum Failure {
+    Final(Error),
+    /// Another attempt is safe, and may succeed.
+    Retryable(Error),
+}
+
+impl<R: Release, T: Send + 'static> Shared<R, T> {
+    pub(super) fn leads(&self) -> bool {
+        self.raft.current_leader().is_some_and(|it| self.is_own(&it))
+    }
+
+    pub(super) fn is_own(&self, node: &R::Id) -> bool {
+        member(node) == self.local.own()
+    }
+
+    /// Encodes a command for another node. Copies the result out of the pooled buffer, which a slow call would otherwise block.
+    pub(super) fn encode(&self, command: &R::Command) -> Result<Bytes, Error> {
+        let commands = &self.local.codec.commands;
+        let bytes = commands.for_leader(command)?;
+        if commands.write.is_none() {
+            return Ok(bytes);
+        }
+        Ok(self.allocate(bytes.len(), |out| out.extend_from_slice(&bytes)))
+    }
+
+    /// Returns the `length` bytes that `write` appends.
+    pub(super) fn allocate(&self, length: usize, write: impl FnOnce(&mut BytesMut)) -> Bytes {
+        if length > SHARED_BYTES_MAX {
+            let mut own = BytesMut::with_capacity(length);
+            write(&mut own);
+            return own.freeze();
+        }
+        let block = &mut *lock(&self.block);
+        if block.capacity() < length {
+            block.reserve(BLOCK_BYTES);
+        }
+        write(block);
+        block.split().freeze()
+    }
+
+    /// Returns whether a call to `node` would reach this forwarder's raft. The host may have stopped, or have a new network.
+    pub(super) fn answers_for(&self, node: &R::Id) -> bool {
+        let LocalNode { host, group, calls, .. } = &*self.local;
+        self.is_own(node)
+            && lock(&host.groups.all).get(group).is_some_and(|it| Arc::ptr_eq(&it.calls, calls))
+    }
+
+    pub(super) fn may_be_old(&self, member: MemberId) -> bool {
+        let host = &self.local.host;
+        host.is_switching.load(Relaxed) && host.transport.is_presumed_old(member).is_none()
+    }
+
+    /// During a switch, waits briefly for the dial that tells whether the leader needs the old network.
+    ///
+    /// A call through raftwire would wait for a slow name lookup. The old network would start its own lookup only after that.
+    pub(super) async fn detect_old(&self, leader: &R::Id) {
+        const DIAL_WAIT_MAX: Duration = Duration::from_millis(100);
+        if self.local.host.is_switching.load(Relaxed)
+            && let Ok(Route { host, .. }) = self.local.reach_leader(leader)
+            && host != self.local.host.id
+            && self.may_be_old(host)
+            && self.local.dial(leader, host).is_ok()
+        {
+            let known = self.local.host.transport.presumption_changed(host, None);
+            let _ = Box::pin(timeout(DIAL_WAIT_MAX, known)).await;
+        }
+    }
+
+    pub(super) fn reach(&self, leader: &R::Id) -> Result<Route, Failure> {
+        match self.local.reach_leader(leader) {
+            Ok(route) if self.local.host.is_presumed_old(route.host) => {
+                Err(Failure::Final(Error::old_peer(leader)))
+            }
+            route => route.map_err(|reason| Failure::Retryable(Error::unavailable(leader, reason))),
+        }
+    }
+
+    pub(super) fn failure(&self, leader: &R::Id, error: &CallError, is_write: bool) -> Failure {
+        use CallErrorKind::{NameTooLong, RequestTooLarge, Stopped, Unsupported};
+        let failed = |may_have_run| Error::of_call(leader, &error.kind, may_have_run);
+        match error.kind {
+            _ if is_write && error.may_have_run => Failure::Final(failed(true)),
+            _ if self.local.host.has_met_old_peer(error) => {
+                // The transport watches a peer. So later requests need not wait for a dial of their own.
+                let _ = self.local.dial(leader, error.peer);
+                Failure::Final(Error::old_peer(leader))
+            }
+            NameTooLong | RequestTooLarge { .. } | Stopped | Unsupported => {
+                Failure::Final(failed(false))
+            }
+            _ => Failure::Retryable(failed(false).followed_by(error.circumstances())),
+        }
+    }
+
+    pub(super) fn read_answer(
+        leader: &R::Id,
+        answer: Bytes,
+        is_write: bool,
+    ) -> Result<Answer, Failure> {
+        let unreadable = |it| Failure::Final(Error::new(ErrorKind::Failed, leader, it, is_write));
+        match Answer::read(answer).map_err(unreadable)? {
+            Answer { refusal: Some(reason), is_final: true, .. } => {
+                Err(Failure::Final(Error::invalid(leader, reason)))
+            }
+            Answer { refusal: Some(reason), .. } => {
+                Err(Failure::Retryable(Error::unavailable(leader, reason)))
+            }
+            answer => Ok(answer),
+        }
+    }
+}
+
+/// Copies a small value if the decoded one may keep its bytes. Otherwise it would keep a whole block alive.
+pub(super) fn detach<T>(bytes: Bytes, coder: &Coder<T>) -> Bytes {
+    let is_shared = coder.write.is_none() && bytes.len() <= SHARED_BYTES_MAX;
+    if is_shared { Bytes::copy_from_slice(&bytes) } else { bytes }
+}
+
+/// Turns a panic in the application's format or packing into an error, so that it fails no other write.
+pub(super) fn catch_panic<T>(run: impl FnOnce() -> Result<T, BoxError>) -> Result<T, BoxError> {
+    catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|_| Err("the format has panicked".into()))
+}

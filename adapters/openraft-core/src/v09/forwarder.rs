@@ -1,0 +1,204 @@
+//! Writes and reads on any node.
+
+use super::types::RaftTypes;
+use super::wire::V09;
+use crate::error::Error;
+use crate::format::BoxError;
+use crate::forwarder::local_raft::{Answers, LocalRaft, NotWritten, Written};
+use crate::forwarder::{Packing, SharedForwarder};
+use crate::host::groups::BoxFuture;
+use crate::wire::STOPPED;
+use openraft_09::error::RaftError;
+use openraft_09::impls::OneshotResponder;
+use openraft_09::metrics::RaftServerMetrics;
+use openraft_09::raft::ClientWriteResponse;
+use openraft_09::{LogId, Raft, ServerState};
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::time::Duration;
+use tokio::sync::{Mutex, watch};
+
+/// Writes and reads on any node, through the leader. [`Network::forwarder`](super::Network::forwarder) creates it.
+///
+/// Each call waits for a leader, and follows a change of the leader where that is safe. Dropping its future cancels it, but
+/// a command may still be applied.
+#[derive(Clone, Debug)]
+pub struct Forwarder<C: RaftTypes> {
+    pub(super) inner: SharedForwarder<V09<C>, C::R>,
+}
+
+impl<C: RaftTypes> Forwarder<C> {
+    /// Sets the time that each call may take. It is 10 s by default.
+    #[must_use]
+    pub fn with_timeout(mut self, timeout: Duration) -> Self {
+        self.inner.timeout = timeout;
+        self
+    }
+
+    /// Lets concurrent commands share one entry while this node leads. `None` turns packing off. The setting applies to all clones.
+    ///
+    /// **All nodes must be able to apply a pack before you call this.** The commands of a pack have the same log id.
+    pub fn set_packing(&self, packing: Option<Packing<C::D, C::R>>) {
+        self.inner.set_packing(packing);
+    }
+
+    /// Commits a command, and returns the response of the leader's state machine. This node may apply the command later.
+    ///
+    /// The command is sent again only if it is certain to be in no log. So it is never applied twice.
+    /// The writes of one node enter the log in the order in which their futures were first polled.
+    /// So a write waits while an earlier, large command is being sent.
+    /// Once you drop the future, the command is not sent. If it has already left, it may still be applied.
+    ///
+    /// # Errors
+    ///
+    /// No leader has committed the command in time, or the leader has failed meanwhile. Or the command fails
+    /// [`Network::check`](super::Network::check), or exceeds
+    /// [`call_bytes_max`](raftwire::transport::TransportConfig::call_bytes_max). Or the response would arrive changed.
+    /// [`may_have_run`](crate::Error::may_have_run) tells whether it may still be applied.
+    pub async fn write(&self, command: C::D) -> Result<ClientWriteResponse<C>, Error> {
+        let (log_id, data) = self.inner.write(command).await?;
+        Ok(ClientWriteResponse { log_id, data, membership: None })
+    }
+
+    /// Waits until this node has applied all that was committed before the call.
+    ///
+    /// A read of the local state machine is then linearizable. The leader confirms its leadership with a quorum, so
+    /// this depends on no clock. It also holds after a restart with a store that does not save the commit index.
+    ///
+    /// # Errors
+    ///
+    /// No leader has reached a quorum in time, or this node lags behind.
+    pub async fn ensure_linearizable(&self) -> Result<(), Error> {
+        self.inner.ensure_linearizable().await
+    }
+
+    /// Waits until this node knows a leader, and returns it. Another node may have replaced it already.
+    ///
+    /// # Errors
+    ///
+    /// There is no leader in time, or the raft has stopped.
+    pub async fn leader(&self) -> Result<C::NodeId, Error> {
+        self.inner.leader().await
+    }
+}
+
+/// The raft of this node.
+pub(crate) struct OwnRaft<C: RaftTypes> {
+    raft: Raft<C>,
+    /// Every write reads these metrics. Keeping the receiver saves the clone in `Raft::server_metrics`.
+    server: watch::Receiver<RaftServerMetrics<C::NodeId, C::Node>>,
+    /// openraft sends heartbeats for each read. So all reads that arrive during one round share the next one.
+    rounds_begun: AtomicU64,
+    /// The number and the result of the last round that has ended. The read that runs a round holds the lock.
+    last_round: Mutex<(u64, Confirmed<C::NodeId>)>,
+}
+
+type Confirmed<I> = Result<Option<LogId<I>>, String>;
+
+impl<C: RaftTypes> OwnRaft<C> {
+    pub(crate) fn new(raft: Raft<C>) -> Self {
+        Self {
+            server: raft.server_metrics(),
+            raft,
+            rounds_begun: AtomicU64::new(0),
+            last_round: Mutex::new((0, Ok(None))),
+        }
+    }
+
+    fn check_leading(&self) -> Result<(), NotWritten> {
+        let is_leading = self.raft.metrics().borrow().state == ServerState::Leader;
+        is_leading
+            .then_some(())
+            .ok_or_else(|| NotWritten::Refused("it is not the leader".to_owned()))
+    }
+}
+
+/// After any error, the command may still commit. openraft 0.9 also returns `ForwardToLeader` for an entry that it has sent
+/// and then removed from its own log.
+fn unknown(error: impl ToString) -> NotWritten {
+    NotWritten::Unknown(error.to_string())
+}
+
+fn text<I: openraft_09::NodeId>(error: RaftError<I, impl ToString>) -> String {
+    match error {
+        RaftError::APIError(error) => error.to_string(),
+        RaftError::Fatal(_) => STOPPED.to_owned(),
+    }
+}
+
+impl<C: RaftTypes<Responder = OneshotResponder<C>>> LocalRaft<V09<C>, C::R> for OwnRaft<C> {
+    fn current_leader(&self) -> Option<C::NodeId> {
+        self.server.borrow().current_leader.clone()
+    }
+
+    fn leader<'a>(&'a self, old: Option<&'a C::NodeId>) -> BoxFuture<'a, Option<C::NodeId>> {
+        let mut metrics = self.raft.server_metrics();
+        Box::pin(async move {
+            let is_new = |leader: &C::NodeId| Some(leader) != old;
+            let metrics = metrics.wait_for(|it| it.current_leader.as_ref().is_some_and(is_new));
+            metrics.await.ok()?.current_leader.clone()
+        })
+    }
+
+    fn write(&self, command: C::D) -> BoxFuture<'_, Written<LogId<C::NodeId>, C::R>> {
+        Box::pin(async move {
+            self.check_leading()?;
+            let written = self.raft.client_write(command).await.map_err(|it| unknown(text(it)))?;
+            Ok((written.log_id, written.data))
+        })
+    }
+
+    fn write_all<'a>(
+        &'a self,
+        commands: Vec<C::D>,
+        answer: Answers<'a, LogId<C::NodeId>, C::R>,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            if let Err(refusal) = self.check_leading() {
+                return commands.iter().for_each(|_| answer(Err(refusal.clone())));
+            }
+            let mut receivers = Vec::with_capacity(commands.len());
+            for command in commands {
+                receivers.push(self.raft.client_write_ff(command).await.ok());
+            }
+            for receiver in receivers {
+                let written = async { receiver?.await.ok() }.await;
+                let written = written.ok_or_else(|| unknown(STOPPED));
+                answer(written.and_then(|it| it.map(|it| (it.log_id, it.data)).map_err(unknown)));
+            }
+        })
+    }
+
+    fn stored(&self) -> BoxFuture<'_, ()> {
+        // Raft takes this request from the same queue as the writes, and only after their syncs.
+        Box::pin(async move { drop(self.raft.with_raft_state(|_| ()).await) })
+    }
+
+    fn read(&self) -> BoxFuture<'_, Result<Option<LogId<C::NodeId>>, BoxError>> {
+        Box::pin(async move {
+            let begun_before = self.rounds_begun.load(SeqCst);
+            let mut last = self.last_round.lock().await;
+            // A round that began before this read may lack a write that the reader knows of.
+            if last.0 <= begun_before {
+                let number = self.rounds_begun.fetch_add(1, SeqCst) + 1;
+                let confirmed = self.raft.get_read_log_id().await;
+                *last = (number, confirmed.map(|it| it.0).map_err(text));
+            }
+            Ok(last.1.clone()?)
+        })
+    }
+
+    fn last_log_id(&self) -> BoxFuture<'_, Option<LogId<C::NodeId>>> {
+        Box::pin(async move {
+            // This call only makes openraft refresh its metrics. It does so before it answers any call.
+            self.raft.is_initialized().await.ok()?;
+            self.raft.data_metrics().borrow().last_log.clone()
+        })
+    }
+
+    fn applied(&self, log_id: Option<LogId<C::NodeId>>) -> BoxFuture<'_, Option<()>> {
+        let mut metrics = self.raft.metrics();
+        Box::pin(
+            async move { metrics.wait_for(|it| it.last_applied >= log_id).await.ok().map(drop) },
+        )
+    }
+}
