@@ -43,11 +43,10 @@ impl Failure {
     /// Returns the body in the form that clients expect from a cluster of this version.
     pub(super) fn json(&self, version: ClusterVersion) -> String {
         let (code, status) = (self.code as i32, self.status(version));
-        let mut error = json!({ "code": code, "message": self.message });
+        let mut error = json!({ "message": self.message });
         match (version.has_old_gateway(), self.is_in_stream) {
-            (false, _) => {}
-            (true, false) => error["error"] = json!(self.message),
-            // `code` stays, for clients that go by the release of the member.
+            (false, _) => error["code"] = json!(code),
+            (true, false) => (error["code"], error["error"]) = (json!(code), json!(self.message)),
             (true, true) => {
                 error["grpc_code"] = json!(code);
                 error["http_code"] = json!(status.as_u16());

@@ -99,9 +99,9 @@ pub(super) fn accept(
         [only] => token = token.or(Some(only)),
         _ => {}
     }
-    if let Some(token) = token.and_then(|token| HeaderValue::from_str(token).ok()) {
-        request.headers_mut().insert(AUTHORIZATION, token);
-    }
+    // As in etcd, the call gets no other header of the handshake.
+    let token = token.and_then(|token| HeaderValue::from_str(token).ok());
+    *request.headers_mut() = token.map(|token| (AUTHORIZATION, token)).into_iter().collect();
     session.replace_upgraded(Some(serve(session.clone(), method, request).boxed()));
     response
 }

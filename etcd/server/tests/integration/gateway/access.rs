@@ -52,7 +52,9 @@ fn a_token_passes_in_each_of_its_places() {
         }
     }
     for (field, code) in [
-        (("authorization", &*token), None),
+        // As in etcd, these two headers name no user on a WebSocket.
+        (("authorization", &*token), Some(3)),
+        (("grpc-metadata-token", &*token), Some(3)),
         (("sec-websocket-protocol", &*format!("Bearer, {token}")), None),
         (("cookie", &*format!("a=b; token={token}")), None),
         (("cookie", "token=guess.1"), Some(16)),

@@ -53,7 +53,6 @@ fn a_cluster_of_3_5_has_the_errors_of_that_release() {
     }
     add_root(&webs[0], "a");
     let error = json!({
-        "code": 16,
         "grpc_code": 16,
         "http_code": 401,
         "http_status": "Unauthorized",
@@ -80,11 +79,10 @@ fn etcd_has_the_same_errors() {
             ours.post("kv/range", r#"{"key":"YQ=="}"#).0 != 200
         });
         // etcd 3.5 has another code for this error, so only the names of the fields are compared.
-        let [mut ours, theirs] = [ours, theirs].map(|web| {
+        let [ours, theirs] = [ours, theirs].map(|web| {
             let (_, body) = of_stream(&web);
             body["error"].as_object().unwrap().keys().cloned().collect::<BTreeSet<_>>()
         });
-        ours.retain(|name| release != "3.5" || name != "code");
         assert_eq!(ours, theirs, "{release}");
     }
 }
