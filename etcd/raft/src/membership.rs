@@ -5,7 +5,7 @@
 
 use crate::error::ConfChangeError;
 use crate::progress::Progress;
-use crate::quorum::{VoteResult, joint_result, majority_index, vote_result};
+use crate::quorum::{VoteResult, majority_index, vote_result};
 use crate::raft::{NO_MEMBER, Raft, Role, conf_change};
 use raftwire::MemberId;
 use raftwire::raftpb::{
@@ -98,10 +98,7 @@ impl Membership {
     }
 
     pub(crate) fn vote_result(&self, vote: impl Fn(MemberId) -> Option<bool>) -> VoteResult {
-        joint_result(
-            vote_result(&self.conf.voters, &vote),
-            vote_result(&self.conf.voters_outgoing, &vote),
-        )
+        vote_result(&self.conf.voters, &vote).min(vote_result(&self.conf.voters_outgoing, &vote))
     }
 
     /// Returns the members after a change.

@@ -27,7 +27,6 @@ pub enum ProgressState {
 
 /// What a leader knows of a member. Only leaders keep it up to date.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Progress {
     /// The member.
     pub id: MemberId,
@@ -62,7 +61,8 @@ impl Progress {
 
     /// Forgets everything at the start of a term.
     pub(crate) fn reset(&mut self, last: u64) {
-        let inflights = std::mem::take(&mut self.inflights).cleared();
+        self.inflights.clear();
+        let inflights = std::mem::take(&mut self.inflights);
         let (id, is_learner) = (self.id, self.is_learner);
         *self = Self { id, is_learner, next: last + 1, inflights, ..Self::default() };
     }
@@ -206,10 +206,5 @@ impl Inflights {
     fn clear(&mut self) {
         self.sent.clear();
         self.bytes = 0;
-    }
-
-    fn cleared(mut self) -> Self {
-        self.clear();
-        self
     }
 }

@@ -5,11 +5,11 @@
 
 use raftwire::MemberId;
 
-/// The result of a vote.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The result of a vote. During a joint change, the lower result of the two sets counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum VoteResult {
-    Pending,
     Lost,
+    Pending,
     Won,
 }
 
@@ -56,15 +56,6 @@ pub(crate) fn vote_result(
         VoteResult::Pending
     } else {
         VoteResult::Lost
-    }
-}
-
-/// Combines the results of the two sets of a joint change.
-pub(crate) fn joint_result(one: VoteResult, other: VoteResult) -> VoteResult {
-    match (one, other) {
-        (VoteResult::Lost, _) | (_, VoteResult::Lost) => VoteResult::Lost,
-        (VoteResult::Won, VoteResult::Won) => VoteResult::Won,
-        _ => VoteResult::Pending,
     }
 }
 
@@ -133,7 +124,7 @@ mod tests {
                 "_" => None,
                 vote => Some(vote == "y"),
             };
-            let result = joint_result(vote_result(&one, vote), vote_result(&other, vote));
+            let result = vote_result(&one, vote).min(vote_result(&other, vote));
             return format!("Vote{result:?}");
         }
         let acked = |id| value("idx", id).parse().unwrap_or(0);

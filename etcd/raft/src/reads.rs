@@ -17,7 +17,6 @@ use std::time::Duration;
 
 /// A read that is linearizable once the entries up to `index` are applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ReadState {
     /// The commit index when the leader received the read, or a later entry that it had vouched for.
     pub index: u64,

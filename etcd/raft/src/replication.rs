@@ -2,7 +2,7 @@
 
 use crate::error::StepError;
 use crate::log::{Position, payload_bytes};
-use crate::progress::{InflightLimits, ProgressState};
+use crate::progress::ProgressState;
 use crate::raft::{NO_MEMBER, Raft, Role, conf_change};
 use raftwire::MemberId;
 use raftwire::raftpb::{
@@ -114,10 +114,7 @@ impl Raft {
     }
 
     fn send_entries_or(&mut self, peer: usize, may_be_empty: bool) -> bool {
-        let limits = InflightLimits {
-            messages: self.config.inflight_messages_max,
-            bytes: self.config.inflight_bytes_max,
-        };
+        let limits = self.window();
         let progress = &mut self.membership.members_mut()[peer];
         if progress.is_paused() {
             return false;

@@ -83,7 +83,7 @@ impl Raft {
             && !progress.inflights.is_full(half)
     }
 
-    fn window(&self) -> InflightLimits {
+    pub(crate) fn window(&self) -> InflightLimits {
         InflightLimits {
             messages: self.config.inflight_messages_max,
             bytes: self.config.inflight_bytes_max,

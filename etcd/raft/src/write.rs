@@ -51,7 +51,6 @@ impl Unwritten {
 /// refers to the entries.
 #[derive(Debug)]
 #[must_use = "pass it to `Raft::finish_write` when it is stored"]
-#[non_exhaustive]
 pub struct Write {
     /// The term, the vote and the commit index, if any of them changed.
     pub hard_state: Option<HardState>,

@@ -94,7 +94,6 @@ impl Marks {
 
 /// A read of entries, for any thread. See [`Wal::read_later`](super::Wal::read_later).
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct EntryRead {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) dir: PathBuf,

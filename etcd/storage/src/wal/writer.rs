@@ -63,8 +63,6 @@ pub struct Wal {
     hard_state: HardState,
     /// The hard state to add at the end of the batch.
     next_hard_state: Option<HardState>,
-    /// Whether the batch has more than a new commit index.
-    must_sync: bool,
     /// The index of the last entry, or of the snapshot if that is higher.
     last_index: u64,
     failed: Option<Arc<DiskError>>,
@@ -99,7 +97,6 @@ impl Wal {
             has_surplus: false,
             hard_state: HardState::default(),
             next_hard_state: None,
-            must_sync: false,
             last_index: 0,
             failed: None,
             stats: WalStats::default(),
@@ -164,19 +161,9 @@ impl Wal {
 
     /// Sets the hard state. Its record goes to the end of the batch.
     pub fn set_hard_state(&mut self, state: HardState) {
-        let HardState { term, vote, .. } = self.hard_state;
         // Like etcd, never write a hard state of zeros.
         let is_new = state != self.hard_state && state != HardState::default();
         self.next_hard_state = is_new.then_some(state);
-        self.must_sync |= is_new && (term, vote) != (state.term, state.vote);
-    }
-
-    /// Returns whether the batch has an entry, a snapshot, a term or a vote.
-    ///
-    /// These must be durable before the member acknowledges them. A commit index alone need not be.
-    #[must_use]
-    pub const fn must_sync(&self) -> bool {
-        self.must_sync
     }
 
     /// Writes the batch and waits until it is durable. Begins a new segment if this one is full.
@@ -267,7 +254,6 @@ impl Wal {
         // After an error nothing is written any more.
         if self.failed.is_none() {
             self.batch.put(kind, parts);
-            self.must_sync = true;
         }
     }
 
@@ -276,7 +262,6 @@ impl Wal {
             self.put_hard_state(state);
         }
         let bytes = self.batch.pending_bytes();
-        self.must_sync = false;
         if bytes == 0 {
             return Ok(());
         }

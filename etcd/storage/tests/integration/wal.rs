@@ -186,12 +186,10 @@ fn a_sync_is_at_most_one_disk_operation() {
     let (disk, mut wal) = new_log(1 << 20);
     for batch in 0..100 {
         let before = disk.operations();
-        assert!(!wal.must_sync());
         for index in batch * 3 + 1..batch * 3 + 4 {
             append(&mut wal, &entry(1, index, vec![1; 300]));
         }
         wal.set_hard_state(hard_state(1, 1, batch));
-        assert!(wal.must_sync());
         wal.sync().unwrap();
         assert_eq!(disk.operations(), before + 1);
         wal.sync().unwrap();
@@ -199,11 +197,9 @@ fn a_sync_is_at_most_one_disk_operation() {
         wal.set_hard_state(HardState::default());
         wal.sync().unwrap();
         assert_eq!(disk.operations(), before + 1);
-        // A new term or vote needs a sync, and a commit index alone does not.
+        // Only the last hard state of a batch counts.
         wal.set_hard_state(hard_state(1, 1, batch + 1));
-        assert!(!wal.must_sync());
         wal.set_hard_state(hard_state(1, 2, batch + 1));
-        assert!(wal.must_sync());
         wal.set_hard_state(hard_state(1, 1, batch));
         wal.sync().unwrap();
         assert_eq!(disk.operations(), before + 1);
