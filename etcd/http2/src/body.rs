@@ -21,7 +21,6 @@ pub struct RequestBody {
 /// The client has canceled the request, or the connection has ended.
 #[derive(Clone, Copy, Debug, Error)]
 #[error("the client has canceled the request")]
-#[non_exhaustive]
 pub struct BodyError;
 
 impl Body for RequestBody {

@@ -54,7 +54,6 @@ pub struct Reserved {
 
 /// The bytes of responses that a stalled client holds. They count until it is dropped.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Stalled {
     bytes: usize,
     all: Arc<AtomicUsize>,

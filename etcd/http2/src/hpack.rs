@@ -41,7 +41,6 @@ const STATIC: [(&str, &str); 61] = [
 
 /// A header field.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Field {
     /// The name, in lower case.
     pub name: Bytes,

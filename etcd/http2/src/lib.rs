@@ -28,13 +28,11 @@ mod request;
 mod stream;
 
 pub use body::{BodyError, RequestBody};
-pub use budget::Stalled;
-pub use budget::{Budget, Reserved};
-pub use connection::{serve, serve_within};
+pub use budget::{Budget, Reserved, Stalled};
+pub use connection::serve;
 pub use frame::Reason;
 pub use hpack::Field;
-pub use limits::Resource;
-pub use limits::{Download, Limits, Subscription};
+pub use limits::{Download, Limits, Resource, Subscription};
 pub use request::parse_timeout;
 
 use bytes::Bytes;

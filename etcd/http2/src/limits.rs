@@ -5,7 +5,6 @@ use std::time::Duration;
 
 /// What a client may take of a server, and for how long.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Limits {
     /// How many requests may be open on a connection. The default is 10 000.
     pub streams_max: u32,

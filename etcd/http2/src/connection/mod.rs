@@ -96,25 +96,8 @@ const STOP_PING: &[u8; 8] = b"stopping";
 /// When `stop` resolves, the client is told to send new requests elsewhere. Open requests go on, and so
 /// do those that the client sent before it knew.
 ///
-/// The connection has the default [`Limits`] and a budget of its own. It limits no time, and needs no timer.
-///
-/// # Errors
-///
-/// The socket failed, or the client violated the protocol.
-pub async fn serve<S, H>(
-    socket: S,
-    received: BytesMut,
-    handler: H,
-    stop: impl Future<Output = ()>,
-) -> Result<(), Error>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-    H: Handler,
-{
-    run(Connection::new(socket, received, handler, &Limits::default(), None), stop).await
-}
-
-/// Serves a client as [`serve`] does, within `limits`. Also ends each request after its `grpc-timeout`.
+/// With `limits`, each request also ends after its `grpc-timeout`. Without them, the connection has the default
+/// [`Limits`] and a budget of its own. It then limits no time, and needs no timer.
 ///
 /// # Errors
 ///
@@ -122,25 +105,20 @@ where
 ///
 /// # Panics
 ///
-/// The runtime has no timers.
-pub async fn serve_within<S, H>(
+/// There are `limits`, and the runtime has no timers.
+pub async fn serve<S: AsyncRead + AsyncWrite + Unpin, H: Handler>(
     socket: S,
     received: BytesMut,
     handler: H,
     stop: impl Future<Output = ()>,
-    limits: &Limits,
-) -> Result<(), Error>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-    H: Handler,
-{
-    run(Connection::new(socket, received, handler, limits, Some(Clock::new(limits))), stop).await
-}
-
-async fn run<S: AsyncRead + AsyncWrite + Unpin, H: Handler>(
-    mut connection: Connection<S, H>,
-    stop: impl Future<Output = ()>,
+    limits: Option<&Limits>,
 ) -> Result<(), Error> {
+    let mut connection = match limits {
+        Some(limits) => {
+            Connection::new(socket, received, handler, limits, Some(Clock::new(limits)))
+        }
+        None => Connection::new(socket, received, handler, &Limits::default(), None),
+    };
     let mut stop = pin!(stop);
     let serving = poll_fn(|cx| {
         if !connection.is_stopping && stop.as_mut().poll(cx).is_ready() {

@@ -15,7 +15,7 @@ use crate::config::ClientConfig;
 use crate::service::Dispatcher;
 use bytes::BytesMut;
 use raftwire::transport::BoxSocket;
-use raftwire_http2::{Budget, Limits, PREFACE, serve_within};
+use raftwire_http2::{Budget, Limits, PREFACE};
 use std::error::Error;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -56,8 +56,8 @@ impl Clients {
         config: &ClientConfig,
         certificates_name_users: bool,
     ) -> Self {
-        let mut limits = Limits::default();
-        limits.budget = Budget::new(dispatcher.member.budgets.message_bytes);
+        let budget = Budget::new(dispatcher.member.budgets.message_bytes);
+        let mut limits = Limits { budget, ..Limits::default() };
         limits.ping_interval = match config.keepalive_interval {
             Duration::ZERO => Duration::ZERO,
             interval => interval.max(PING_INTERVAL_MIN),
@@ -170,7 +170,7 @@ impl Clients {
         let handler = Http2 { dispatcher, connection, calls, owed, places, http };
         tokio::select! {
             biased;
-            ended = serve_within(socket, received, handler, stopping.cancelled(), &self.limits) => Ok(ended?),
+            ended = raftwire_http2::serve(socket, received, handler, stopping.cancelled(), Some(&self.limits)) => Ok(ended?),
             // A port for probes has no streams that must last, so any connection may have to make room.
             reason = http1.places.evicted(), if serves == Serves::Metrics => Err(reason.into()),
         }

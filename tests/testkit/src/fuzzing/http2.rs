@@ -72,7 +72,7 @@ pub(super) fn connection(input: &[u8], env: &Env) {
     }
     let received = BytesMut::from_iter(PREFACE.iter().chain(input));
     check_peak(input.len(), env, &mut || {
-        let served = serve(join(empty(), sink()), received.clone(), Echo(None), pending());
+        let served = serve(join(empty(), sink()), received.clone(), Echo(None), pending(), None);
         assert!(served.now_or_never().is_some(), "the connection has ended");
     });
 }
@@ -114,7 +114,7 @@ impl Client {
     fn run(&mut self, handler: Echo<'_>) -> Result<(), Error> {
         // The server yields after some reads.
         let mut polls = 0..self.len();
-        let mut served = pin!(serve(join(self, sink()), PREFACE.into(), handler, pending()));
+        let mut served = pin!(serve(join(self, sink()), PREFACE.into(), handler, pending(), None));
         polls.find_map(|_| served.as_mut().now_or_never()).expect("the connection has ended")
     }
 }

@@ -3,7 +3,7 @@
 use crate::frame::{self, Prefix};
 use crate::hpack::write_field;
 use crate::{BodyError, Error, Field, Handler, Limits, PREFACE, Reason, Reply, RequestBody};
-use crate::{Download, Resource, Subscription, serve_within};
+use crate::{Download, Resource, Subscription, serve};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures_util::future::{BoxFuture, pending, ready};
 use futures_util::stream;
@@ -171,7 +171,7 @@ impl Client {
         let ((socket, far), server) = (duplex(bytes), server.clone());
         let serving = async move {
             let (limits, stop) = (server.limits.clone(), server.stop.clone().notified_owned());
-            serve_within(far, PREFACE.into(), server, stop, &limits).await
+            serve(far, PREFACE.into(), server, stop, Some(&limits)).await
         };
         let mut output = BytesMut::new();
         super::settings(&mut output);

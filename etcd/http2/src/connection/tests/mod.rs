@@ -80,7 +80,7 @@ impl Handler for Echo {
 fn start(echo: &Echo) -> (DuplexStream, JoinHandle<Result<(), Error>>) {
     let (client, server) = duplex(64 << 10);
     let stop = echo.stop.clone().notified_owned();
-    (client, tokio::spawn(serve(server, BytesMut::from(PREFACE), echo.clone(), stop)))
+    (client, tokio::spawn(serve(server, BytesMut::from(PREFACE), echo.clone(), stop, None)))
 }
 
 /// Connects a client of `hyper`.
