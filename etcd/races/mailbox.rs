@@ -20,7 +20,7 @@ const ROOM: usize = 1;
 fn explore(test: impl Fn(&Mailbox<Tally>) + Send + Sync + 'static) {
     let member = std::sync::Mutex::new(super::tests::member());
     explore::explore(move || {
-        let mailbox = Mailbox::new(&member.lock().unwrap(), Recorder::default());
+        let mailbox = Mailbox::new(&member.lock().unwrap());
         test(&mailbox);
     });
 }

@@ -10,7 +10,6 @@ use crate::meta::{META_BYTES, Meta, NO_FREE_LIST, Seal};
 use crate::old_states::{OldStates, page_sum};
 use crate::page::{self, Content, HEADER_BYTES, Page, u64_at};
 use crate::scan::{self, Depth, scan};
-use crate::shrink::Sweep;
 use crate::snapshot::Version;
 use crate::space::Space;
 use crate::store::{OnMiss, Store};
@@ -28,7 +27,7 @@ const VALUE_BYTES_MAX: usize = (1 << 31) - 2;
 /// The limits of the page size.
 const PAGE_BYTES_MIN: u32 = 1024;
 const PAGE_BYTES_MAX: u32 = 65536;
-/// Cuts off free pages at the end of the file when they have this size.
+/// A step of a defragmentation cuts off the free pages at the end of the file if they have this size.
 const CUT_BYTES_MIN: u64 = 1 << 20;
 /// The most that is cut off at a time, because the file system needs time for each part of a file.
 const CUT_BYTES_MAX: u64 = 64 << 20;
@@ -50,27 +49,17 @@ pub struct Options {
     /// Opening a database then reads the whole file. If this is false, it reads only the branches.
     /// It must be true if the file has such buckets. Otherwise commits overwrite them.
     pub is_nested: bool,
-    /// Whether opening for writing brings the file into the system's cache, in large pieces. False by default.
+    /// Whether opening brings the file into the system's cache, in large pieces. False by default.
     ///
     /// Set this option if you will read the whole database. Without the option, a file that is not cached needs
     /// many small reads. With the option, a damaged header of a leaf page may be found only at the first read, commit or
     /// [`verify`](Database::verify).
     pub reads_ahead: bool,
-    /// Whether commits leave all free pages in the file, as bbolt does. False by default.
-    ///
-    /// Later commits then have that room even if another program fills the disk.
-    pub keeps_room: bool,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self {
-            cache_bytes: 16 << 20,
-            page_bytes: 4096,
-            is_nested: true,
-            reads_ahead: false,
-            keeps_room: false,
-        }
+        Self { cache_bytes: 16 << 20, page_bytes: 4096, is_nested: true, reads_ahead: false }
     }
 }
 
@@ -84,7 +73,6 @@ pub struct Database {
     used_pages: AtomicU64,
     /// Whether the writer's map and `used_pages` still lack the further pages of some leaves.
     has_guesses: AtomicBool,
-    keeps_room: bool,
 }
 
 #[derive(Debug)]
@@ -94,7 +82,6 @@ struct Writer {
     old: OldStates,
     /// The length of the file.
     file_bytes: u64,
-    sweep: Sweep,
     /// The editor's buffer, which is allocated once.
     buffer: Vec<u8>,
     /// The seal of the last commit. It may be known although the file lacks it.
@@ -137,28 +124,15 @@ impl Database {
     ///
     /// Returns `None` if the file is empty, or if its creation is incomplete.
     ///
+    /// [Reading ahead](Options::reads_ahead) takes time, so no other process should write meanwhile.
+    ///
     /// # Errors
     ///
     /// An I/O error, or the damage that was found.
     pub fn read_only(file: Box<dyn File>, options: &Options) -> Result<Option<Snapshot>, Error> {
         let Some(meta) = find_meta(&*file)? else { return Ok(None) };
-        Ok(Some(Self::at(file, meta, options, Depth::Branches)?.snapshot()))
-    }
-
-    /// Returns the same as [`read_only`](Self::read_only), for a caller that will read the whole file soon.
-    ///
-    /// If [`Options::is_nested`] is false, this function loads the regions with branch pages into the system's cache.
-    /// That takes time, so no other process should write meanwhile.
-    ///
-    /// # Errors
-    ///
-    /// An I/O error, or the damage that was found.
-    pub fn read_only_ahead(
-        file: Box<dyn File>,
-        options: &Options,
-    ) -> Result<Option<Snapshot>, Error> {
-        let Some(meta) = find_meta(&*file)? else { return Ok(None) };
-        Ok(Some(Self::at(file, meta, options, Depth::BranchesAhead)?.snapshot()))
+        let depth = if options.reads_ahead { Depth::BranchesAhead } else { Depth::Branches };
+        Ok(Some(Self::at(file, meta, options, depth)?.snapshot()))
     }
 
     /// Reads the database that has this meta page. `depth` applies unless buckets may be nested.
@@ -187,7 +161,6 @@ impl Database {
             space: scan.space,
             old,
             file_bytes,
-            sweep: Sweep::default(),
             buffer: Vec::new(),
             seal: meta.seal,
             has_failed: false,
@@ -198,7 +171,6 @@ impl Database {
             writer: Mutex::new(writer),
             used_pages: used_pages.into(),
             has_guesses: (depth == Depth::Guesses).into(),
-            keeps_room: options.keeps_room,
         })
     }
 
@@ -215,15 +187,14 @@ impl Database {
     /// Blocks until the disk has the changes. Snapshots that are taken during the call have the
     /// state before it.
     ///
-    /// While much of the file is free, each commit also moves some pages from its end to free
-    /// pages, and then cuts off the end. An empty batch does only this. A batch of deletions does not
-    /// move pages. [`Options::keeps_room`] turns all of this off.
+    /// All free pages stay in the file, as in bbolt. Later commits then have that room even if another program
+    /// fills the disk.
     ///
     /// # Errors
     ///
     /// If the disk fails while it makes the changes durable, it is unknown whether the file has
     /// them. The database then refuses further commits. After other errors nothing has changed.
-    pub fn commit(&self, mut batch: Batch) -> Result<(), Error> {
+    pub fn commit(&self, batch: Batch) -> Result<(), Error> {
         check_lengths(&batch)?;
         let mut writer = self.writer()?;
         let before = self.current().clone();
@@ -231,22 +202,10 @@ impl Database {
 
         let end = before.meta.page_count;
         let buckets = Tree::open(&self.store, self.store.page(before.meta.root, end)?, end)?;
-        let Writer { space, sweep, .. } = &mut *writer;
-        let changes = &mut batch.buckets;
-        if !self.keeps_room
-            && sweep.add_moves(&self.store, &buckets, space, CUT_BYTES_MIN, changes).is_err()
-        {
-            // A damaged page must not prevent changes elsewhere.
-            *sweep = Sweep::default();
-        }
-        // Without changes, a commit is needed only to cut off free pages, or to move the root away from the end.
-        let gap =
-            end.saturating_sub(space.end()).max(before.meta.root.saturating_sub(space.used() * 2));
-        let shrinks = !self.keeps_room && gap * (self.store.page_bytes as u64) >= CUT_BYTES_MIN;
-        if batch.buckets.is_empty() && !shrinks {
+        if batch.buckets.is_empty() {
             return Ok(());
         }
-        self.write(&mut writer, &before, self.keeps_room, |editor| {
+        self.write(&mut writer, &before, true, |editor| {
             change_buckets(editor, &self.store, &buckets, batch).map(Some)
         })
     }
@@ -304,6 +263,8 @@ impl Database {
     }
 
     /// Makes the commit after `before`. `edit` writes its nodes and returns the new root, or `None` if it wrote nothing.
+    ///
+    /// With `keeps_room`, the free pages at the end stay in the file.
     fn write(
         &self,
         writer: &mut Writer,

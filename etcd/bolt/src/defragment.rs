@@ -39,7 +39,6 @@ const SLIDES_MAX: u32 = 2;
 
 /// The state of a defragmentation. See [`Database::defragment`](crate::Database::defragment).
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Defragmentation {
     pub(crate) phase: Phase,
     /// The last commit before the first step.
@@ -245,7 +244,7 @@ impl Node {
         let Some(OpenBucket { tree, changes, .. }) = buckets.get_mut(&self.bucket) else {
             return Ok(Some(0));
         };
-        let cursor = Cursor::seek(store, tree, 0, Some(&self.key))?;
+        let cursor = Cursor::seek(store, tree, 0, &self.key)?;
         let node = match self.is_leaf {
             true if cursor.page() == Some(page) => {
                 cursor.check_keys(cursor.node_once(store, tree)?)?
@@ -312,7 +311,7 @@ fn plan(
             }
         };
         // The nodes of the second level name the leaves.
-        let mut cursor = Cursor::seek(store, tree, tree.levels.min(1), Some(&[]))?;
+        let mut cursor = Cursor::seek(store, tree, tree.levels.min(1), &[])?;
         loop {
             let (node, key) = (cursor.node(store, tree)?, cursor.key().unwrap_or_default());
             cursor.branches().chain([node.id]).for_each(|page| add(page, &key, false));
@@ -328,7 +327,7 @@ fn plan(
 }
 
 fn open_buckets(store: &Store, top: &Tree) -> Result<Buckets, Error> {
-    let (mut cursor, mut buckets) = (Cursor::seek(store, top, 0, Some(&[]))?, Buckets::new());
+    let (mut cursor, mut buckets) = (Cursor::seek(store, top, 0, &[])?, Buckets::new());
     loop {
         let leaf = cursor.node(store, top)?;
         for item in leaf.items() {

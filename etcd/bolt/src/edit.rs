@@ -106,7 +106,7 @@ impl<'a> Editor<'a> {
         let is_large = |at: &Cursor| level == 0 && at.page().is_some_and(|id| store.is_large(id));
         while let Some(Change { key, .. }) = changes.as_slice().first() {
             let mut stretch = Stretch::default();
-            let first = Cursor::seek(store, tree, level, Some(key))?;
+            let first = Cursor::seek(store, tree, level, key)?;
             if level == 0 && self.change_large_leaf(tree, &first, &mut changes, &mut above)? {
                 done = first.page();
                 continue;

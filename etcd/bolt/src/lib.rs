@@ -15,7 +15,7 @@
 //! let snapshot = database.snapshot();
 //! let fruit = snapshot.bucket(b"fruit")?.expect("the batch created this bucket");
 //! assert_eq!(fruit.get(b"apple")?.unwrap(), "red");
-//! for item in fruit.range(..).rev() {
+//! for item in fruit.range(..) {
 //!     let (key, value) = item?;
 //!     println!("{key:?} {value:?}");
 //! }
@@ -24,9 +24,9 @@
 //! ```
 //!
 //! - **One writer, many readers.** A [`Snapshot`] keeps its state while commits go on.
-//!   [`Snapshot::reader`] copies the whole file meanwhile.
+//!   A [`FileCopy`] copies the whole file meanwhile.
 //! - **A crash loses nothing.** The file has the last commit that returned, or the next one.
-//! - **No maintenance.** Free pages are used again, and the file shrinks while it is used.
+//! - **Free pages are used again.** Only a defragmentation shrinks the file.
 //! - **A removed value can be erased.** No copy has it, and a [defragmentation](Database::defragment) takes it out of the file.
 //! - **Files from strangers are safe to open.** Damage is an error that names the page.
 //! - **A page that has changed on the disk is an error**, although bbolt has no checksums. See
@@ -74,7 +74,6 @@ mod old_states;
 mod pack;
 mod page;
 mod scan;
-mod shrink;
 mod snapshot;
 mod space;
 mod store;
@@ -90,4 +89,3 @@ pub use error::Error;
 pub use file::{File, open_file};
 pub use snapshot::{Bucket, Lookup, Range, Snapshot};
 pub use whole::FileCopy;
-pub use whole::SnapshotReader;

@@ -29,7 +29,7 @@ pub(crate) fn pack(
     step_bytes: usize,
     above: &mut Vec<Change>,
 ) -> Result<Option<Bytes>, Error> {
-    let (mut cursor, mut ahead) = (Cursor::seek(store, tree, 0, Some(from))?, Ahead::default());
+    let (mut cursor, mut ahead) = (Cursor::seek(store, tree, 0, from)?, Ahead::default());
     let (mut read_bytes, mut written_bytes, mut has_next) = (0, 0, true);
     while has_next && written_bytes < step_bytes && read_bytes < READ_FACTOR * step_bytes {
         let (mut leaves, mut old_pages) = (Vec::new(), 0);

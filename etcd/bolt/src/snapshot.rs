@@ -149,7 +149,7 @@ impl Bucket {
     /// An I/O error, or the damage that was found.
     pub fn dividers(&self, bytes: usize) -> Result<Vec<Bytes>, Error> {
         let (store, tree) = (&self.version.store, &self.tree);
-        let mut cursor = Cursor::seek(store, tree, 0, Some(&[]))?;
+        let mut cursor = Cursor::seek(store, tree, 0, &[])?;
         let (mut dividers, mut part_bytes) = (Vec::new(), 0_usize);
         while let Some(leaf) = cursor.page() {
             let leaf_bytes = store.lengths.get(leaf) as usize * store.page_bytes;
@@ -174,8 +174,7 @@ impl Bucket {
             bucket: self.clone(),
             start: copy(range.start_bound()),
             end: copy(range.end_bound()),
-            front: None,
-            back: None,
+            position: None,
             has_failed: false,
         }
     }
@@ -200,7 +199,7 @@ impl Bucket {
     /// An I/O error, or the damage that was found.
     pub fn buckets(&self) -> Result<Vec<Bytes>, Error> {
         let (mut range, mut names) = (self.range(..), Vec::new());
-        while let Some(Item { key, content }) = range.step(true)? {
+        while let Some(Item { key, content }) = range.step()? {
             if let Content::Bucket(_) = content {
                 names.push(key);
             }
@@ -244,7 +243,7 @@ impl Lookup {
         let (store, tree) = (&self.bucket.version.store, &self.bucket.tree);
         if tree.on_miss == OnMiss::Wait
             && !self.leaf.as_ref().is_some_and(|leaf| leaf.spans(key))
-            && let Some(id) = Cursor::seek(store, tree, 0, Some(key))?.page()
+            && let Some(id) = Cursor::seek(store, tree, 0, key)?.page()
             && let Some(leaf) = store.large_leaf(id, tree.end)?
         {
             return Ok((leaf.key == key).then_some(leaf.value_bytes));
@@ -257,11 +256,10 @@ impl Lookup {
 #[derive(Debug)]
 pub struct Range {
     bucket: Bucket,
-    /// The bounds of the items that are left.
     start: Bound<Bytes>,
     end: Bound<Bytes>,
-    front: Option<Position>,
-    back: Option<Position>,
+    /// `None` before the first item is read.
+    position: Option<Position>,
     has_failed: bool,
 }
 
@@ -275,88 +273,43 @@ struct Position {
 }
 
 impl Range {
-    /// Returns the first item that is left, or the last one.
-    fn step(&mut self, forward: bool) -> Result<Option<Item>, Error> {
+    /// Returns the next value or bucket.
+    fn step(&mut self) -> Result<Option<Item>, Error> {
         let (store, tree) = (&self.bucket.version.store, &self.bucket.tree);
-        let (position, bound) =
-            if forward { (&mut self.front, &self.start) } else { (&mut self.back, &self.end) };
-        let position = match position {
+        let Position { cursor, leaf, index, ahead } = match &mut self.position {
             Some(position) => position,
-            None => position.insert(Position::seek(store, tree, bound, forward)?),
+            none => none.insert(Position::seek(store, tree, &self.start)?),
         };
-        let item = loop {
-            if forward && position.index < position.leaf.count {
-                position.index += 1;
-                break position.leaf.item(position.index - 1);
-            }
-            if !forward && position.index > 0 {
-                position.index -= 1;
-                break position.leaf.item(position.index);
-            }
-            if !position.cursor.step(store, tree, forward)? {
+        while *index == leaf.count {
+            if !cursor.step(store, tree, true)? {
                 return Ok(None);
             }
-            let Position { cursor, leaf, ahead, .. } = position;
             *leaf = Page::empty();
-            *leaf = cursor.check_keys(match forward {
-                true => ahead.leaf(store, tree, cursor)?,
-                false => cursor.node_once(store, tree)?,
-            })?;
-            position.index = if forward { 0 } else { position.leaf.count };
-        };
-        let is_left = match (forward, &self.start, &self.end) {
-            (true, _, Bound::Included(end)) => item.key <= end,
-            (true, _, Bound::Excluded(end)) => item.key < end,
-            (false, Bound::Included(start), _) => item.key >= start,
-            (false, Bound::Excluded(start), _) => item.key > start,
-            _ => true,
-        };
-        if !is_left {
-            return Ok(None);
+            *leaf = cursor.check_keys(ahead.leaf(store, tree, cursor)?)?;
+            *index = 0;
         }
-        let bound = if forward { &mut self.start } else { &mut self.end };
-        *bound = Bound::Excluded(item.key.clone());
-        Ok(Some(item))
-    }
-
-    fn next_value(&mut self, forward: bool) -> Option<Result<(Bytes, Bytes), Error>> {
-        while !self.has_failed {
-            match self.step(forward) {
-                Ok(Some(Item { key, content: Content::Value(value) })) => {
-                    return Some(Ok((key, value)));
-                }
-                Ok(Some(_)) => {}
-                Ok(None) => return None,
-                Err(error) => {
-                    self.has_failed = true;
-                    return Some(Err(error));
-                }
-            }
-        }
-        None
+        let item = leaf.item(*index);
+        *index += 1;
+        let is_in_range = match &self.end {
+            Bound::Included(end) => item.key <= end,
+            Bound::Excluded(end) => item.key < end,
+            Bound::Unbounded => true,
+        };
+        Ok(is_in_range.then_some(item))
     }
 }
 
 impl Position {
-    fn seek(
-        store: &Store,
-        tree: &Tree,
-        bound: &Bound<Bytes>,
-        forward: bool,
-    ) -> Result<Self, Error> {
-        let key = match bound {
-            Bound::Included(key) | Bound::Excluded(key) => Some(&key[..]),
-            Bound::Unbounded => forward.then_some(&[][..]),
+    fn seek(store: &Store, tree: &Tree, start: &Bound<Bytes>) -> Result<Self, Error> {
+        let key = match start {
+            Bound::Included(key) | Bound::Excluded(key) => &key[..],
+            Bound::Unbounded => &[],
         };
         let cursor = Cursor::seek(store, tree, 0, key)?;
         let leaf = cursor.check_keys(cursor.node(store, tree)?)?;
-        let index = match key.map(|key| leaf.search(key)) {
-            None => leaf.count,
-            Some(Err(index)) => index,
-            Some(Ok(index)) => {
-                // The bound itself belongs to the range if it is included.
-                index + usize::from(matches!(bound, Bound::Included(_)) != forward)
-            }
+        let index = match leaf.search(key) {
+            Ok(index) if matches!(start, Bound::Excluded(_)) => index + 1,
+            Ok(index) | Err(index) => index,
         };
         Ok(Self { cursor, leaf, index, ahead: Ahead::default() })
     }
@@ -366,12 +319,16 @@ impl Iterator for Range {
     type Item = Result<(Bytes, Bytes), Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.next_value(true)
-    }
-}
-
-impl DoubleEndedIterator for Range {
-    fn next_back(&mut self) -> Option<Self::Item> {
-        self.next_value(false)
+        while !self.has_failed {
+            match self.step().transpose()? {
+                Ok(Item { key, content: Content::Value(value) }) => return Some(Ok((key, value))),
+                Ok(_) => {}
+                Err(error) => {
+                    self.has_failed = true;
+                    return Some(Err(error));
+                }
+            }
+        }
+        None
     }
 }

@@ -53,7 +53,7 @@ impl Tree {
 
     /// Returns the leaf that has a key or would have it.
     pub(crate) fn leaf(&self, store: &Store, key: &[u8]) -> Result<Page, Error> {
-        Cursor::seek(store, self, 0, Some(key))?.node(store, self)
+        Cursor::seek(store, self, 0, key)?.node(store, self)
     }
 
     /// Returns what a key stands for.
@@ -71,17 +71,17 @@ pub(crate) struct Cursor {
 }
 
 impl Cursor {
-    /// Finds the node that has `key` or would have it, or the last node.
+    /// Finds the node that has `key` or would have it.
     pub(crate) fn seek(
         store: &Store,
         tree: &Tree,
         level: usize,
-        key: Option<&[u8]>,
+        key: &[u8],
     ) -> Result<Self, Error> {
         let mut cursor = Self { level, path: Vec::with_capacity(tree.levels - level) };
         while cursor.path.len() < tree.levels - level {
             let page = cursor.node(store, tree)?;
-            let index = key.map_or(page.count - 1, |key| page.child_index(key));
+            let index = page.child_index(key);
             cursor.path.push((page, index));
         }
         Ok(cursor)

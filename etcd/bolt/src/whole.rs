@@ -8,19 +8,10 @@ use crate::space::Space;
 use crate::{Error, Snapshot};
 use std::io::{self, Read};
 
-/// How much a [`SnapshotReader`] reads at a time. No page is larger.
+/// How much a [`FileCopy`] reads at a time. No page is larger.
 const PART_BYTES: usize = 64 << 10;
 
 impl Snapshot {
-    /// Returns a reader of a whole database file with this state. It fails if the database is damaged.
-    ///
-    /// All pages that this state does not use are zeros in the copy.
-    /// Commits go on while the reader exists, but the file cannot reuse the pages of this state.
-    #[must_use]
-    pub fn reader(&self) -> SnapshotReader {
-        SnapshotReader { snapshot: self.clone(), copy: None }
-    }
-
     /// Compares about `bytes` of the file with their checksums, from `offset` on. Returns the offset
     /// to go on with, or `None` at the end of the file.
     ///
@@ -48,34 +39,10 @@ impl Version {
     }
 }
 
-/// Reads a whole database file with the state of a [`Snapshot`].
+/// Reads a whole database file with the state of a [`Snapshot`]. All pages that this state does not use are zeros.
+///
+/// The copy holds no pages, so its owner can give up the snapshot between two reads.
 #[derive(Debug)]
-pub struct SnapshotReader {
-    snapshot: Snapshot,
-    copy: Option<FileCopy>,
-}
-
-impl SnapshotReader {
-    /// Returns the length of the file in bytes.
-    #[must_use]
-    pub fn length(&self) -> u64 {
-        self.snapshot.size()
-    }
-}
-
-impl Read for SnapshotReader {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let copy = match &mut self.copy {
-            Some(copy) => copy,
-            None => self.copy.insert(FileCopy::new(&self.snapshot).map_err(io_error)?),
-        };
-        copy.read(&self.snapshot, buffer)
-    }
-}
-
-/// The position of a [`SnapshotReader`]. It holds no pages, so its owner can give up the snapshot between two reads.
-#[derive(Debug)]
-#[non_exhaustive]
 pub struct FileCopy {
     /// The pages before `next_page`, of which `taken` bytes were returned.
     part: Vec<u8>,

@@ -11,7 +11,6 @@ use raftwire::raftpb::Entry;
 
 /// The rules for changes of members that depend on the state. See [`StateMachine::change_rules`].
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct ChangeRules {
     /// A limit that replaces [`StartOptions::learners_max`](crate::StartOptions::learners_max).
     pub learners_max: Option<usize>,
@@ -22,7 +21,7 @@ pub struct ChangeRules {
 }
 
 /// Applies committed changes to a list of members.
-pub(crate) struct Referee<'a, S> {
+pub(crate) struct ChangeApplier<'a, S> {
     pub(crate) machine: &'a S,
     /// The configured limit of learners.
     pub(crate) learners_max: usize,
@@ -30,7 +29,7 @@ pub(crate) struct Referee<'a, S> {
     pub(crate) durable_index: u64,
 }
 
-impl<S: StateMachine> Referee<'_, S> {
+impl<S: StateMachine> ChangeApplier<'_, S> {
     /// Applies an entry with a change of one member, without raft. A refused change has no effect.
     pub(crate) fn replay(&self, members: &mut Members, entry: &Entry) -> Result<(), ChangeError> {
         let mut changed = members.clone();

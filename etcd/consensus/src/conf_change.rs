@@ -28,10 +28,6 @@ pub enum ChangeError {
     /// The context is not the expected JSON.
     #[error("invalid context: {0}")]
     Context(String),
-    /// An address in the context is invalid. The member never returns this error, because etcd
-    /// accepts more addresses than the transport can dial.
-    #[error("invalid address {0}")]
-    Url(String),
     /// A joint change is part of another one.
     #[error("a joint change cannot contain another one")]
     Nested,

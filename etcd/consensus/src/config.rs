@@ -99,7 +99,6 @@ pub struct NodeConfig {
 
 /// More settings of a member.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct StartOptions {
     /// The directory of the log. The default is `DIR/member/wal`.
     pub wal_dir: Option<PathBuf>,
@@ -172,7 +171,6 @@ impl Default for StartOptions {
 ///
 /// The leader's setting applies, but a single member with `Off` disables early commits for the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum EarlyCommit {
     /// Early commits are disabled for the whole cluster.
     Off,

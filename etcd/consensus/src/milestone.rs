@@ -2,7 +2,6 @@
 
 /// A step that a member reports to [`StartOptions::observe`](crate::StartOptions::observe).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Milestone {
     /// The member has won an election.
     Elected,

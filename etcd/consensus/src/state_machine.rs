@@ -77,7 +77,7 @@ pub trait StateMachine: Send + Sync + 'static {
     /// Tells the state machine about an entry that this member appends as the leader, before any member can commit the entry.
     ///
     /// Raft's thread calls this method. [`apply`](Self::apply) may run at the same time, and this method must not wait for it.
-    fn foresee(&self, entry: Committed<'_>) {
+    fn note_appended(&self, entry: Committed<'_>) {
         let _ = entry;
     }
 
@@ -173,27 +173,20 @@ pub trait StateMachine: Send + Sync + 'static {
     /// that this state machine lacks.
     fn load(&self, file: &Path, index: u64) -> io::Result<Self::Loaded>;
 
-    /// Returns the data of a raft snapshot, which must have the members. By default it is JSON.
+    /// Returns a function that encodes the data of a raft snapshot. The data must have the members, and is JSON by default.
     ///
-    /// The state is exactly at the index of the snapshot during the call, so the data may describe
-    /// more of it. The member's own thread calls this method, so it must be fast.
+    /// The state is exactly at the index of the snapshot during this call, so the data may describe more of it.
+    /// The member's own thread calls this method, so it must be fast. Another thread may call the function later.
     ///
     /// A member saves the snapshot of a leader with the data that the leader has sent.
-    fn encode_members(&self, members: &Members) -> Bytes {
-        members_tree::encode(members)
-    }
-
-    /// Returns a function that does what [`encode_members`](Self::encode_members) would do now.
-    ///
-    /// Another thread calls that function, and writes the snapshot file. So long data need not delay the member.
-    fn encode_members_later(&self, members: &Members) -> Box<dyn FnOnce() -> Bytes + Send> {
-        let data = self.encode_members(members);
+    fn encode_members(&self, members: &Members) -> Box<dyn FnOnce() -> Bytes + Send> {
+        let data = members_tree::encode(members);
         Box::new(move || data)
     }
 
-    /// Returns whether [`encode_members`](Self::encode_members) would take long now. By default it does not.
+    /// Returns whether the function from [`encode_members`](Self::encode_members) would take long now. By default it does not.
     ///
-    /// If so, a job encodes the snapshot for a follower, with [`encode_members_later`](Self::encode_members_later).
+    /// If so, a job encodes the snapshot for a follower.
     fn is_slow_to_encode(&self) -> bool {
         false
     }
@@ -226,7 +219,7 @@ pub trait StateMachine: Send + Sync + 'static {
         let _ = entry;
     }
 
-    /// Reads the members from what [`encode_members`](Self::encode_members) of any member has returned.
+    /// Reads the members from the data that any member has [encoded](Self::encode_members).
     ///
     /// # Errors
     ///
@@ -235,29 +228,12 @@ pub trait StateMachine: Send + Sync + 'static {
         members_tree::decode(data)
     }
 
-    /// Checks the data of a raft snapshot. The member reads only the members in it.
-    ///
-    /// # Errors
-    ///
-    /// [`Unsupported`](io::ErrorKind::Unsupported) if something else in it must not be lost. The
-    /// member ends.
-    fn check_snapshot_data(&self, data: &[u8]) -> io::Result<()> {
-        let _ = data;
-        Ok(())
-    }
-
     /// Lets the state correct its own list of members, after a restart and after [`install`](Self::install).
     ///
-    /// `members` are those after the last applied entry. `data` is that of the newest snapshot, or
-    /// empty. `requests` are the applied ones after that snapshot. There is no call if the log lacks
-    /// some of them.
-    fn review<'a>(
-        &self,
-        members: &Members,
-        data: &[u8],
-        requests: impl Iterator<Item = &'a Bytes>,
-    ) {
-        let _ = (members, data, requests);
+    /// `members` are those after the last applied entry. `requests` are the applied ones after the newest snapshot.
+    /// There is no call if the log lacks some of them.
+    fn review<'a>(&self, members: &Members, requests: impl Iterator<Item = &'a Bytes>) {
+        let _ = (members, requests);
     }
 
     /// Replaces the current state with one that was loaded. Its file must replace the state
@@ -309,7 +285,6 @@ impl<O> Answers<'_, O> {
 
 /// How long the state has been waiting for a commit. See [`StateMachine::commit_delay`].
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct CommitWaits {
     /// The time since the last commit began.
     pub since_commit: Duration,

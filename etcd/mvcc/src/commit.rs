@@ -306,7 +306,7 @@ mod tests {
         for (frozen, index) in [(third, 4), (first, 1), (second, 2)] {
             let name = format!("copy-{index}");
             let mut file = File::create(dir.path().join(&name)).unwrap();
-            io::copy(&mut frozen.snapshot().unwrap().reader(), &mut file).unwrap();
+            io::copy(&mut frozen.reader("test").unwrap().0, &mut file).unwrap();
             let copy = open(&name);
             assert_eq!(copy.revision(), frozen.revision());
             assert_eq!(copy.saved_index().unwrap(), (index, 1));

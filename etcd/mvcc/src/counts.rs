@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// What a store has done since it was opened. A leader's snapshot resets nothing.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Counts {
     /// Ranges, conditions, and reads of previous pairs. The caller adds plain ranges, because it may read one in several calls.
     pub ranges: Count,

@@ -16,7 +16,6 @@ const DIRECT_BYTES_MIN: usize = 1 << 10;
 
 /// The response to a range, whose pairs are encoded already.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct EncodedRange {
     /// The response without its pairs.
     pub response: RangeResponse,

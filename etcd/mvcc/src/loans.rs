@@ -65,7 +65,6 @@ enum Phase {
 
 /// The reader of a frozen state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Borrower {
     /// Who reads the state.
     pub name: String,

@@ -52,7 +52,6 @@ pub(crate) struct State {
 
 /// How many keys a store has written since its start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct WrittenKeys {
     /// The number of puts.
     pub put: u64,

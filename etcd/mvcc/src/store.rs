@@ -34,7 +34,6 @@ pub(crate) const SHORT: Limits = Limits { keys: 2000, bytes: 2 << 20 };
 
 /// The settings of a [`Store`].
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Options {
     /// For how many seconds this member keeps a lease at least, after its grant or an election. 2 by default.
     ///

@@ -8,7 +8,7 @@ macro_rules! errors {
     ($($name:ident $({ $($field:ident: $type:ty),* })? = $code:ident $text:literal;)*) => {
         /// Why a request has no answer.
         #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-        #[expect(unnameable_types, reason = "it is a part of a `Refusal`")]
+        #[expect(unnameable_types, reason = "it is a part of an `Outcome`")]
         pub enum Error {
             $(#[error($text)] $name $({ $($field: $type),* })?,)*
         }

@@ -18,6 +18,7 @@
 //!
 //! ```text
 //! messages    etcd's messages, generated from proto/etcd
+//! mutex       locks that survive a panic
 //! error       each error, with etcd's code and text
 //! world       the disk and the network, which the simulator replaces
 //! config      flags, variables or a file become one validated Config
@@ -47,6 +48,7 @@ pub mod fuzzing;
 mod member;
 pub mod messages;
 mod metrics;
+mod mutex;
 pub mod parts;
 mod peer;
 pub mod program;

@@ -70,7 +70,6 @@ pub trait World: Send + Sync + Debug {
 
 /// A rare event in a member, for [`World::observe`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Incident {
     /// The member has found damage in its data, and stops serving clients.
     Damaged,

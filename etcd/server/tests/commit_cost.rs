@@ -9,8 +9,9 @@
 mod support;
 
 use bytes::Bytes;
+use raftwire_consensus::Node;
 use raftwire_consensus::NodeConfig;
-use raftwire_etcd::parts::Server;
+use raftwire_etcd::parts::Applier;
 use raftwire_testkit::CountingAllocator;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +44,7 @@ async fn run() {
     let set = |config: &mut NodeConfig| config.tick = Duration::from_secs(1);
     let cluster = Cluster::local(3, set).start_all().elect(1);
     cluster.until_status("it has applied its first entry", 1, |status| status.applied > 3);
-    let leader = &cluster[1].server();
+    let leader = &cluster[1].node();
 
     let keys: Arc<[Bytes]> = (0..KEYS).map(|key| Bytes::from(format!("{key:08}"))).collect();
     let (allocations, syncs) = cost(leader, &keys, 1, 20).await;
@@ -62,7 +63,7 @@ async fn run() {
     assert!(syncs <= SYNCS_TOGETHER_MAX, "{syncs} fsyncs for a commit");
 
     for member in &cluster.members {
-        member.server().node.stop().await;
+        member.node().stop().await;
     }
 }
 
@@ -71,23 +72,28 @@ async fn run() {
 ///
 /// The puts run in several rounds, and only the round with the fewest allocations counts.
 /// The database also allocates when it commits, which it does on a timer. On a busy machine, that adds more allocations per put.
-async fn cost(leader: &Server, keys: &Arc<[Bytes]>, proposers: u64, rounds: u64) -> (f64, f64) {
+async fn cost(
+    leader: &Node<Applier>,
+    keys: &Arc<[Bytes]>,
+    proposers: u64,
+    rounds: u64,
+) -> (f64, f64) {
     put_all(leader, keys, proposers, WARM_UP).await;
-    let (syncs, mut fewest) = (leader.node.syncs(), f64::MAX);
+    let (syncs, mut fewest) = (leader.syncs(), f64::MAX);
     for _ in 0..rounds {
         let before = ALLOCATOR.allocations();
         put_all(leader, keys, proposers, COMMITS / rounds).await;
         fewest = fewest.min((ALLOCATOR.allocations() - before) as f64 / (COMMITS / rounds) as f64);
     }
-    (fewest, (leader.node.syncs() - syncs) as f64 / COMMITS as f64)
+    (fewest, (leader.syncs() - syncs) as f64 / COMMITS as f64)
 }
 
 /// Puts values on the leader's thread, like a server for clients.
-async fn put_all(leader: &Server, keys: &Arc<[Bytes]>, proposers: u64, commits: u64) {
+async fn put_all(leader: &Node<Applier>, keys: &Arc<[Bytes]>, proposers: u64, commits: u64) {
     let tasks: Vec<_> = (0..proposers)
         .map(|proposer| {
             let (leader, keys) = (leader.clone(), keys.clone());
-            leader.node.handle().clone().spawn(async move {
+            leader.handle().clone().spawn(async move {
                 let value = Bytes::from(vec![7; 256]);
                 for number in 0..commits / proposers {
                     let key = &keys[usize::try_from((number + proposer) % KEYS).unwrap()];

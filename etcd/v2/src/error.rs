@@ -61,7 +61,6 @@ pub enum Code {
 /// Why a request has changed or found nothing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{code} ({})", String::from_utf8_lossy(.cause))]
-#[non_exhaustive]
 pub struct Error {
     /// The kind of the error.
     pub code: Code,

@@ -6,7 +6,7 @@
 //! ```
 //! use raftwire_v2::{Release, Request, Store};
 //!
-//! let mut store = Store::new();
+//! let mut store = Store::default();
 //! store.apply(&Request::put("/1/color", "blue"), Release::V3_5, 0);
 //! let loaded = Store::load(&store.dump().to_json())?;
 //! assert_eq!(loaded.value(b"/1/color"), Some(&b"blue"[..]));

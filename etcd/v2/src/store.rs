@@ -59,25 +59,15 @@ pub struct Store {
 }
 
 impl Default for Store {
+    /// Returns a store with the empty directories `/0` and `/1`.
     fn default() -> Self {
-        Self::new()
+        let root = Node::new(b"/"[..].into(), None, 0);
+        let (history, stats) = (History::default(), Stats::default());
+        Self::with(Loaded { root, history, index: 0, has_made_up_index: false, stats })
     }
 }
 
 impl Store {
-    /// Returns a store with the empty directories `/0` and `/1`.
-    #[must_use]
-    pub fn new() -> Self {
-        let (root, history) = (Node::new(b"/"[..].into(), None, 0), History::default());
-        Self::with(Loaded {
-            root,
-            history,
-            index: 0,
-            has_made_up_index: false,
-            stats: Stats::default(),
-        })
-    }
-
     /// Reads the JSON of a [`Dump`], or that of etcd.
     ///
     /// # Errors

@@ -87,7 +87,7 @@ fn any_bytes_become_valid_json_within_the_estimate() {
 #[test]
 fn a_loaded_store_goes_on_as_the_saved_one() {
     let (mut random, mut store, mut loaded) =
-        (fastrand::Rng::with_seed(2), Store::new(), Store::new());
+        (fastrand::Rng::with_seed(2), Store::default(), Store::default());
     for round in 0..6000 {
         let (request, release) =
             (random_request(&mut random), [Release::V3_4, Release::V3_5][round % 2]);
@@ -109,7 +109,7 @@ fn a_loaded_store_goes_on_as_the_saved_one() {
 
 #[test]
 fn a_dump_and_a_listing_keep_their_moment() {
-    let mut store = Store::new();
+    let mut store = Store::default();
     put(&mut store, "/1/dir/a", "old");
     let (dump, listing) = (store.dump(), store.read(b"/1", true, NOW).unwrap());
     let before = (dump.to_json(), listing.to_json());
@@ -120,7 +120,7 @@ fn a_dump_and_a_listing_keep_their_moment() {
 
 #[test]
 fn keys_expire_in_order_and_a_directory_takes_its_keys_along() {
-    let mut store = Store::new();
+    let mut store = Store::default();
     for (path, is_dir, seconds) in [("/1/d", true, 2), ("/1/d/k", false, 3), ("/1/a", false, 1)] {
         let expiration = NOW + seconds * SECOND - 1;
         let request = Request { is_dir, expiration, ..Request::put(path, "") };
@@ -139,7 +139,7 @@ fn keys_expire_in_order_and_a_directory_takes_its_keys_along() {
 #[test]
 fn a_slow_stream_ends_without_a_gap_and_others_go_on() {
     for (value, puts) in [(String::new(), 1001), ("v".repeat(1 << 20), 40)] {
-        let mut store = Store::new();
+        let mut store = Store::default();
         let (slow, fast) = (watch(&mut store, "/1", true), watch(&mut store, "/1/a", false));
         for index in 1..=puts {
             put(&mut store, "/1/a", &value);
@@ -155,14 +155,14 @@ fn a_slow_stream_ends_without_a_gap_and_others_go_on() {
 
 #[test]
 fn the_watchers_end_with_their_store() {
-    let watcher = watch(&mut Store::new(), "/1/a", false);
+    let watcher = watch(&mut Store::default(), "/1/a", false);
     assert_eq!(received(&watcher), (vec![], true));
 }
 
 #[test]
 fn the_deepest_tree_needs_no_large_stack() {
     let run = || {
-        let (mut store, deep) = (Store::new(), "/1".repeat(1200));
+        let (mut store, deep) = (Store::default(), "/1".repeat(1200));
         let request = Request::put(deep.clone(), "v");
         assert_eq!(store.check_limits(&request, 0), Err(LimitError::Depth));
         apply(&mut store, &request).unwrap();
@@ -178,7 +178,7 @@ fn the_deepest_tree_needs_no_large_stack() {
 
 #[test]
 fn a_full_store_takes_only_what_adds_nothing() {
-    let (mut store, value) = (Store::new(), "<".repeat(400_000));
+    let (mut store, value) = (Store::default(), "<".repeat(400_000));
     put(&mut store, "/1/a", &value);
     // Each of these bytes takes six in JSON.
     store.tree.insert(Node::new(b"/1/large"[..].into(), Some(vec![b'<'; 42 << 20].into()), 1));
@@ -194,7 +194,7 @@ fn a_full_store_takes_only_what_adds_nothing() {
 
 #[test]
 fn a_full_store_takes_users_and_new_ttls() {
-    let mut store = Store::new();
+    let mut store = Store::default();
     put(&mut store, "/1/dir/a", "v");
     store.tree.insert(Node::new(b"/1/large"[..].into(), Some(vec![b'<'; 43 << 20].into()), 1));
     for (request, expected) in [
@@ -211,7 +211,7 @@ fn a_full_store_takes_users_and_new_ttls() {
 
 #[test]
 fn counts_the_writes_in_progress_and_the_paths_of_new_directories() {
-    let (store, request) = (Store::new(), Request::put("/1/a", "v"));
+    let (store, request) = (Store::default(), Request::put("/1/a", "v"));
     assert!(store.check_limits(&request, 255 << 20).unwrap() > 0);
     assert_eq!(store.check_limits(&request, 256 << 20), Err(LimitError::Busy));
     let deep =
@@ -222,7 +222,7 @@ fn counts_the_writes_in_progress_and_the_paths_of_new_directories() {
 
 #[test]
 fn a_failed_comparison_shows_only_the_start_of_a_long_value() {
-    let mut store = Store::new();
+    let mut store = Store::default();
     put(&mut store, "/1/a", &"€".repeat(100_000));
     let request = Request { prev_value: "old".into(), ..Request::put("/1/a", "new") };
     let error = store.apply(&request, Release::V3_5, NOW).unwrap().unwrap_err();
@@ -252,7 +252,7 @@ fn finds_the_data_that_etcd_3_6_refuses() {
         ("/2/enabled", false, false),
         ("/2/users/a", false, true),
     ] {
-        let mut store = Store::new();
+        let mut store = Store::default();
         apply(&mut store, &Request { is_dir, ..Request::put(path, "") }).unwrap();
         assert_eq!(store.has_user_data(), is_data, "{path}");
     }
@@ -281,7 +281,7 @@ fn loads_a_time_of_another_zone_and_refuses_what_is_no_dump() {
 
 #[test]
 fn a_changed_dump_is_refused_or_works() {
-    let (mut random, mut store) = (fastrand::Rng::with_seed(3), Store::new());
+    let (mut random, mut store) = (fastrand::Rng::with_seed(3), Store::default());
     (0..30).for_each(|_| drop(store.apply(&random_request(&mut random), Release::V3_4, NOW)));
     let original = String::from_utf8(store.dump().to_json()).unwrap().replace(",null", "");
     let mut loads = 0;

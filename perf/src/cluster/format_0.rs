@@ -18,7 +18,7 @@ use bytes::Bytes;
 use prost::Message;
 use raftwire::raftpb::{Entry, EntryType};
 use raftwire_bolt::{Batch, Database};
-use raftwire_consensus::{Founder, Member, NodeConfig};
+use raftwire_consensus::{Founder, NodeConfig, NodeCore};
 use raftwire_etcd::parts::{Applier, InternalRaftRequest, Operation};
 use raftwire_etcd::program::{cluster_id, member_id};
 use raftwire_mvcc::KeyValue;
@@ -86,7 +86,7 @@ pub(super) fn migrate(dir: &Path, description: &Description) -> Result<()> {
         (config.members, config.wal) = (founders.clone(), short_segments());
         let database = config.dir.join("member/snap/db");
         let open = |dir: &Path| Applier::open(disk.clone(), dir, Default::default());
-        drop(Member::open(config, &Default::default(), open, &disk, 0)?);
+        drop(NodeCore::open(config, &Default::default(), open, &disk, 0)?);
         write_pairs(&database, &pairs)?;
     }
     description.write(&new.join(DESCRIPTION))?;

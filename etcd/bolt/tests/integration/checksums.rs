@@ -1,6 +1,6 @@
 //! A page that has changed on the disk is found, and no other page is blamed.
 
-use crate::model::{Model, options, read};
+use crate::model::{Model, Reader, options, read};
 use raftwire_bolt::{Batch, Database, Error, Options};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -50,7 +50,7 @@ fn scrub(database: &Database) -> Result<(), Error> {
 }
 
 fn copy(database: &Database) -> io::Result<u64> {
-    io::copy(&mut database.snapshot().reader(), &mut io::sink())
+    io::copy(&mut Reader::new(database.snapshot())?, &mut io::sink())
 }
 
 #[test]
@@ -114,7 +114,8 @@ fn commits_do_not_look_like_damage() {
     });
     assert!(database.verify().unwrap());
     let path = dir.path().join("copy");
-    io::copy(&mut database.snapshot().reader(), &mut fs::File::create(&path).unwrap()).unwrap();
+    let mut reader = Reader::new(database.snapshot()).unwrap();
+    io::copy(&mut reader, &mut fs::File::create(&path).unwrap()).unwrap();
     assert!(open(&path).verify().unwrap(), "a copy has the seal");
 }
 

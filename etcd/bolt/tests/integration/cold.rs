@@ -85,7 +85,7 @@ impl Cold {
 
 fn options() -> Options {
     let mut options = Options::default();
-    (options.is_nested, options.reads_ahead, options.keeps_room) = (false, true, true);
+    (options.is_nested, options.reads_ahead) = (false, true);
     options
 }
 
@@ -95,7 +95,7 @@ fn reading_all_keys_takes_about_one_request_for_each_mib() {
     let mib = file.length().unwrap() >> 20;
     for checks_first in [false, true] {
         if checks_first {
-            Database::read_only_ahead(Box::new(file.clone()), &options()).unwrap().unwrap();
+            Database::read_only(Box::new(file.clone()), &options()).unwrap().unwrap();
         }
         assert_eq!(file.count_keys().unwrap(), KEYS);
         let requests = file.empty_cache().requests;

@@ -124,7 +124,7 @@ fn a_lookup_takes_one_read_and_a_range_one_for_many_leaves() {
 #[test]
 fn a_large_commit_and_a_defragmentation_take_few_syncs() {
     let file = Counted::new();
-    let database = file.open_with(|options| options.keeps_room = true);
+    let database = file.open();
     assert_eq!(file.during(|| put(&database, 0..10_000, 6000)).syncs, 2);
     assert_eq!(file.during(|| delete(&database, (0..10_000).filter(|key| key % 8 < 4))).syncs, 2);
     assert_eq!(file.during(|| put(&database, 10_000..12_000, 6000)).syncs, 2);

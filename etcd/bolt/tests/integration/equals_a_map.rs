@@ -1,6 +1,6 @@
 //! Random operations on a database and on a map in memory have the same results.
 
-use crate::model::{Buckets, Model, open, options, read};
+use crate::model::{Buckets, Model, Reader, open, options, read};
 use raftwire_bolt::{Database, Snapshot};
 use raftwire_testkit::{Disk, FaultDisk};
 use std::io::Read;
@@ -11,7 +11,7 @@ fn assert_same(snapshot: &Snapshot, buckets: &Buckets) {
     assert!(read(snapshot) == *buckets, "the database has other items");
 }
 
-/// Compares lookups, and ranges that are read from both ends.
+/// Compares lookups and ranges.
 fn assert_reads(snapshot: &Snapshot, model: &mut Model) {
     let name = model.name().as_bytes();
     let Some(bucket) = snapshot.bucket(name).unwrap() else {
@@ -34,10 +34,7 @@ fn assert_reads(snapshot: &Snapshot, model: &mut Model) {
         };
         let (mut range, mut expected) = (bucket.range(bounds), items.range::<[u8], _>(bounds));
         loop {
-            let is_forward = model.random.bool();
-            let item = if is_forward { range.next() } else { range.next_back() };
-            let found = if is_forward { expected.next() } else { expected.next_back() };
-            let item = item.map(Result::unwrap);
+            let (item, found) = (range.next().map(Result::unwrap), expected.next());
             assert_eq!(item.as_ref().map(|(key, value)| (key, value)), found);
             if found.is_none() {
                 break;
@@ -80,7 +77,8 @@ fn equals_a_map_while_snapshots_stay_and_the_file_is_opened_again() {
         database.snapshot().check().unwrap();
 
         // A copy has the state from before the commits that are made meanwhile.
-        let mut reader = database.snapshot().reader();
+        let size = database.snapshot().size();
+        let mut reader = Reader::new(database.snapshot()).unwrap();
         let buckets = model.buckets.clone();
         let mut copy = vec![0; 10000];
         reader.read_exact(&mut copy).unwrap();
@@ -88,7 +86,7 @@ fn equals_a_map_while_snapshots_stay_and_the_file_is_opened_again() {
             database.commit(model.change()).unwrap();
         }
         reader.read_to_end(&mut copy).unwrap();
-        assert_eq!(copy.len() as u64, reader.length());
+        assert_eq!(copy.len() as u64, size);
         disk.put(Path::new("/copy"), &copy);
         let copy = disk.open_database(Path::new("/copy")).unwrap();
         assert_same(&Database::with_file(copy, &options(0)).unwrap().snapshot(), &buckets);

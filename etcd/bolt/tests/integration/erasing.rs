@@ -1,6 +1,6 @@
 //! No byte of a removed value is in a copy, or in the file after a defragmentation.
 
-use crate::model::{Model, open, options, read};
+use crate::model::{Model, Reader, open, options, read};
 use bytes::Bytes;
 use raftwire_bolt::{Batch, Database, Defragmentation, Options, Progress, Snapshot};
 use raftwire_testkit::{Disk, FaultDisk};
@@ -21,16 +21,14 @@ fn file(disk: &FaultDisk) -> Vec<u8> {
 
 fn copy(snapshot: &Snapshot) -> Vec<u8> {
     let mut bytes = Vec::new();
-    snapshot.reader().read_to_end(&mut bytes).unwrap();
+    Reader::new(snapshot.clone()).unwrap().read_to_end(&mut bytes).unwrap();
     bytes
 }
 
 /// Returns a database in which marked values were overwritten or deleted, between other changes.
 fn with_removed_values(seed: u64) -> (FaultDisk, Database, Model) {
     let (disk, mut model) = (FaultDisk::new(seed), Model::new(seed));
-    let mut options = options(seed);
-    options.keeps_room = !seed.is_multiple_of(5);
-    let (database, mut removal) = (open(&disk, &options).unwrap(), Batch::new());
+    let (database, mut removal) = (open(&disk, &options(seed)).unwrap(), Batch::new());
     let (rounds, has_others) = (model.random.usize(1..5), seed % 7 > 1);
     for round in 0..rounds {
         let mut batch = if has_others { model.change() } else { Batch::new() };

@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use fastrand::Rng;
-use raftwire_bolt::{Batch, Database, Error, Options, Snapshot};
+use raftwire_bolt::{Batch, Database, Error, FileCopy, Options, Snapshot};
 use raftwire_testkit::{Disk, FaultDisk};
 use std::collections::BTreeMap;
+use std::io::{self, Read};
 use std::path::Path;
 
 pub(crate) type Items = BTreeMap<Bytes, Bytes>;
@@ -12,6 +13,22 @@ pub(crate) type Buckets = BTreeMap<Bytes, Items>;
 
 const PATH: &str = "/db";
 const NAMES: [&str; 4] = ["auth", "key", "lease", "meta"];
+
+/// Reads a whole database file with the state of a snapshot.
+pub(crate) struct Reader(Snapshot, FileCopy);
+
+impl Reader {
+    pub(crate) fn new(snapshot: Snapshot) -> io::Result<Self> {
+        let copy = FileCopy::new(&snapshot).map_err(io::Error::other)?;
+        Ok(Self(snapshot, copy))
+    }
+}
+
+impl Read for Reader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.1.read(&self.0, buffer)
+    }
+}
 
 pub(crate) struct Model {
     pub(crate) random: Rng,
@@ -93,7 +110,7 @@ pub(crate) fn options(seed: u64) -> Options {
 }
 
 pub(crate) fn open(disk: &FaultDisk, options: &Options) -> Result<Database, Error> {
-    let file = disk.open_database(Path::new(PATH)).map_err(std::io::Error::from)?;
+    let file = disk.open_database(Path::new(PATH)).map_err(io::Error::from)?;
     Database::with_file(file, options)
 }
 

@@ -1,7 +1,7 @@
-//! The file shrinks in small steps while it is used.
+//! Commits keep the free pages in the file, and a defragmentation returns them.
 
 use crate::model::{file_bytes, open};
-use raftwire_bolt::{Batch, Options};
+use raftwire_bolt::{Batch, Defragmentation, Options, Progress};
 use raftwire_testkit::FaultDisk;
 
 #[test]
@@ -21,28 +21,22 @@ fn the_file_shrinks_after_most_keys_were_deleted() {
     let mut batch = Batch::new();
     (0..27_000).for_each(|number| batch.delete("key", key(number)));
     database.commit(batch).unwrap();
-    assert!(database.size() >= full);
-
-    let (mut sizes, mut puts) = (vec![full], 0);
-    while database.size() > 2 * database.size_in_use() {
-        puts += 1;
-        assert!(puts < 100, "the file does not shrink: {sizes:?}");
+    for index in 0..10 {
         let mut batch = Batch::new();
-        batch.put("meta", "index", key(puts));
+        batch.put("meta", "index", key(index));
         database.commit(batch).unwrap();
-        sizes.push(database.size());
     }
-    assert!(sizes.len() > 3, "a single step moved everything: {sizes:?}");
-    for _ in 0..10 {
-        database.commit(Batch::new()).unwrap();
-    }
+    assert!(database.size() >= full && file_bytes(&disk) as u64 >= full);
+
+    let mut state = Defragmentation::default();
+    while database.defragment(&mut state).unwrap() != Progress::Done {}
     let length = file_bytes(&disk) as u64;
     assert!(length < full / 3, "{length} bytes of {full}");
     let snapshot = database.snapshot();
     snapshot.check().unwrap();
     assert_eq!(snapshot.bucket(b"key").unwrap().unwrap().range(..).count(), 3000);
 
-    // Without free pages at the end, an empty batch writes nothing.
+    // An empty batch writes nothing.
     let operations = disk.operations();
     database.commit(Batch::new()).unwrap();
     assert_eq!(disk.operations(), operations);

@@ -3,7 +3,7 @@
 use super::mailbox::{Input, Mailbox};
 use super::panic::catch_panic;
 use super::waiters::SharedWaiters;
-use crate::member::Job;
+use crate::node_core::Job;
 use crate::state_machine::StateMachine;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};

@@ -1,10 +1,10 @@
 //! The queues in front of the member's loop, and the state that the loop publishes.
 
 use super::waiters::Answer;
-use crate::member::{
-    Confirmation, FinishedJob, Member, NodeError, ProposeError, ReadError, SnapshotDir, Status,
-};
 use crate::membership::MemberChange;
+use crate::node_core::{
+    Confirmation, FinishedJob, NodeCore, NodeError, ProposeError, ReadError, SnapshotDir, Status,
+};
 use crate::request_ids::RequestIds;
 use crate::state_machine::StateMachine;
 use crate::trace::Recorder;
@@ -180,7 +180,6 @@ pub(super) struct Mailbox<S: StateMachine> {
     pub(super) ticks: AtomicU64,
     /// The tick until which the current election may take, or 0. It changes only while `status` is locked.
     pub(super) election_end: AtomicU64,
-    pub(super) is_far_from_leader: AtomicBool,
     pub(super) confirmation: watch::Sender<Option<Confirmation<Instant>>>,
     /// Whether a client may know of entries that this member has not applied.
     pub(super) has_backlog: AtomicBool,
@@ -205,25 +204,24 @@ impl<S: StateMachine> std::fmt::Debug for Mailbox<S> {
 }
 
 impl<S: StateMachine> Mailbox<S> {
-    pub(super) fn new(member: &Member<S>, recorder: Recorder) -> Self {
+    pub(super) fn new(core: &NodeCore<S>) -> Self {
         let mut status = Status::default();
-        member.update_status(&mut status);
-        member.update_voters(&mut status);
+        core.update_status(&mut status);
+        core.update_voters(&mut status);
         Self {
-            machine: member.machine().clone(),
+            machine: core.machine().clone(),
             status: watch::Sender::new(status),
-            recorder,
-            snapshot_dir: member.snapshot_dir().clone(),
+            recorder: core.recorder.clone(),
+            snapshot_dir: core.snapshot_dir().clone(),
             open_streams: AtomicUsize::new(0),
             syncs: AtomicU64::new(0),
             ticks: AtomicU64::new(0),
             election_end: AtomicU64::new(0),
-            is_far_from_leader: AtomicBool::new(false),
             confirmation: watch::Sender::new(None),
             has_backlog: AtomicBool::new(true),
             broken_link: Notify::new(),
             last_tick: Mutex::new(Instant::now()),
-            ids: member.ids(),
+            ids: core.ids(),
             queues: Mutex::default(),
             received_bytes: AtomicUsize::new(0),
             is_woken: AtomicBool::new(false),
@@ -455,17 +453,17 @@ mod tests {
         }
     }
 
-    pub(super) fn member() -> Member<Tally> {
+    pub(super) fn core() -> NodeCore<Tally> {
         let dir = tempfile::tempdir().unwrap();
         let mut config = NodeConfig::new(MemberId(1), ClusterId(1), dir.path());
         config.join = true;
         config.wal.segment_bytes = 64 << 10;
         let disk: Arc<dyn Disk> = Arc::new(OsDisk::new());
-        Member::open(config, &Default::default(), Tally::open, &disk, 1).unwrap()
+        NodeCore::open(config, &Default::default(), Tally::open, &disk, 1).unwrap()
     }
 
     fn mailbox() -> Mailbox<Tally> {
-        Mailbox::new(&member(), Recorder::default())
+        Mailbox::new(&core())
     }
 
     #[test]

@@ -1,9 +1,9 @@
-//! A member with its thread, its transport and its timer.
+//! A node with its thread, its transport and its timer.
 //!
 //! ```text
 //!   any thread: Node ──requests──▶ Mailbox ◀──messages── stream readers
 //!                                     │ one wake-up
-//!                      the member's thread: NodeLoop, which owns the Member
+//!                      the member's thread: NodeLoop, which owns the NodeCore
 //!                                     │
 //!                           stream writers, answers to clients
 //! ```
@@ -26,11 +26,11 @@ mod ticks;
 mod waiters;
 
 use crate::config::{NodeConfig, StartOptions};
-use crate::member::{Confirmation, Member, NodeError, ProposeError, ReadError, Status};
 use crate::membership::MemberChange;
 use crate::metrics::Metrics;
+use crate::node_core::{Confirmation, NodeCore, NodeError, ProposeError, ReadError, Status};
 use crate::state_machine::StateMachine;
-use crate::trace::{Recorder, Trace};
+use crate::trace::Trace;
 use bytes::BytesMut;
 pub use mailbox::ProposeOptions;
 use mailbox::{ClientRequest, Mailbox};
@@ -62,7 +62,7 @@ const REDIAL_WAIT_MAX: Duration = Duration::from_millis(200);
 /// The member ends with [`stop`](Self::stop), or when the last clone is dropped.
 #[derive(Debug)]
 pub struct Node<S: StateMachine> {
-    running: Arc<Running<S>>,
+    running: Arc<RunningNode<S>>,
 }
 
 impl<S: StateMachine> Clone for Node<S> {
@@ -72,7 +72,7 @@ impl<S: StateMachine> Clone for Node<S> {
 }
 
 #[derive(Debug)]
-struct Running<S: StateMachine> {
+struct RunningNode<S: StateMachine> {
     mailbox: Arc<Mailbox<S>>,
     transport: Transport<Message>,
     driver: Driver,
@@ -80,7 +80,7 @@ struct Running<S: StateMachine> {
     metrics: Metrics,
 }
 
-impl<S: StateMachine> Drop for Running<S> {
+impl<S: StateMachine> Drop for RunningNode<S> {
     fn drop(&mut self) {
         self.mailbox.request(ClientRequest::Stop);
     }
@@ -131,18 +131,16 @@ impl<S: StateMachine> Node<S> {
         let entered = span.enter();
         let unix = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let unix_ms = u64::try_from(unix.as_millis()).unwrap_or_default();
-        let mut member = Member::open(config.clone(), options, open_machine, &disk, unix_ms)?;
-        let recorder = Recorder::default();
-        member.set_recorder(recorder.clone());
-        let mailbox = Arc::new(Mailbox::new(&member, recorder));
+        let core = NodeCore::open(config.clone(), options, open_machine, &disk, unix_ms)?;
+        let mailbox = Arc::new(Mailbox::new(&core));
         let driver = Driver::start_named("member", "database").map_err(NodeError::Thread)?;
-        let (removed, metrics) = (member.members().removed(), member.metrics.clone());
+        let (removed, metrics) = (core.members().removed(), core.metrics.clone());
         let transport = start_transport(&config, &mailbox, removed, driver.handle(), adjust)
             .map_err(NodeError::Transport)?;
         drop(entered);
-        let run = run::run(member, mailbox.clone(), transport.clone(), config.clone());
+        let run = run::run(core, mailbox.clone(), transport.clone(), config.clone());
         driver.handle().spawn(run.instrument(span));
-        Ok(Self { running: Arc::new(Running { mailbox, transport, driver, config, metrics }) })
+        Ok(Self { running: Arc::new(RunningNode { mailbox, transport, driver, config, metrics }) })
     }
 
     fn mailbox(&self) -> &Mailbox<S> {
@@ -245,12 +243,6 @@ impl<S: StateMachine> Node<S> {
         };
         // The sender lives as long as this node, so there is no error.
         let _ = self.mailbox().confirmation.subscribe().wait_for(|it| it.is_some_and(holds)).await;
-    }
-
-    /// Returns whether the leader has lately found that this follower is far from it.
-    #[must_use]
-    pub fn is_far_from_leader(&self) -> bool {
-        self.mailbox().is_far_from_leader.load(Ordering::Relaxed)
     }
 
     /// Changes the members of the cluster, and waits until this member has applied the change.

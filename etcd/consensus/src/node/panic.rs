@@ -1,6 +1,6 @@
 //! Keeps a panic of the state machine from ending a thread.
 
-use crate::member::NodeError;
+use crate::node_core::NodeError;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// Turns a panic of the state machine into an error.

@@ -8,10 +8,10 @@ use super::snapshot_rate::SnapshotRate;
 use super::ticks::Ticks;
 use super::waiters::SharedWaiters;
 use crate::config::NodeConfig;
-use crate::member::{
-    Confirmation, Job, Member, NodeError, PeerChange, ProposeError, Status, Updates,
-};
 use crate::milestone::Milestone;
+use crate::node_core::{
+    Confirmation, Job, NodeCore, NodeError, PeerChange, ProposeError, Status, Updates,
+};
 use crate::state_machine::StateMachine;
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::transport::{SendError, SnapshotBody, Transport};
@@ -27,7 +27,7 @@ use tracing::{Span, debug, error, warn};
 
 /// Runs the member until it is stopped or fails.
 pub(super) async fn run<S: StateMachine>(
-    mut member: Member<S>,
+    mut core: NodeCore<S>,
     mailbox: Arc<Mailbox<S>>,
     transport: Transport<Message>,
     config: NodeConfig,
@@ -38,10 +38,10 @@ pub(super) async fn run<S: StateMachine>(
     let start = |_| ApplyThread::start(mailbox.clone(), waiters.clone()).ok();
     let apply_thread = config.clients.as_ref().and_then(start);
     if apply_thread.is_some() {
-        member.apply_batches_from(BATCH_ENTRIES_MIN);
+        core.apply_batches_from(BATCH_ENTRIES_MIN);
     }
     let mut node = NodeLoop {
-        member,
+        core,
         waiters,
         apply_thread,
         transport: transport.clone(),
@@ -68,7 +68,7 @@ pub(super) async fn run<S: StateMachine>(
         Err(error) => error!("the member stops after an error: {error}"),
     }
     // Answer the clients first, because closing the streams takes a while.
-    let NodeLoop { member, waiters, apply_thread, mut jobs, .. } = node;
+    let NodeLoop { core, waiters, apply_thread, mut jobs, .. } = node;
     waiters.lock().stop();
     jobs.spawn_blocking(|| apply_thread.map_or((), ApplyThread::join));
     transport.stop().await;
@@ -77,12 +77,12 @@ pub(super) async fn run<S: StateMachine>(
     let ended = match ended {
         // The next start then has fewer entries to apply.
         Ok(()) => {
-            let committed = member.machine().commit().map_err(NodeError::State);
-            member.close().and(committed)
+            let committed = core.machine().commit().map_err(NodeError::State);
+            core.close().and(committed)
         }
         // The disk of the log may be lost for good. The operator then has only the state's files, so bring them up to date.
         Err(error @ NodeError::Wal(_)) => {
-            let _ = member.machine().commit();
+            let _ = core.machine().commit();
             Err(error)
         }
         // Keep the first error.
@@ -104,7 +104,7 @@ impl<S: StateMachine> Drop for EndGuard<'_, S> {
 }
 
 struct NodeLoop<S: StateMachine> {
-    member: Member<S>,
+    core: NodeCore<S>,
     waiters: SharedWaiters<S::Outcome>,
     apply_thread: Option<ApplyThread<S>>,
     transport: Transport<Message>,
@@ -152,10 +152,10 @@ const FORWARDED_BYTES_MAX: usize = 256 << 10;
 impl<S: StateMachine> NodeLoop<S> {
     async fn run(&mut self) -> Result<(), NodeError> {
         self.handle_updates();
-        self.member.set_time(self.late_timer.now());
+        self.core.set_time(self.late_timer.now());
         // The first turns apply the log, and with it the changes of members.
         self.make_turns().await?;
-        self.member.campaign_if_alone();
+        self.core.campaign_if_alone();
         loop {
             self.make_turns().await?;
             if self.is_stopping {
@@ -166,7 +166,7 @@ impl<S: StateMachine> NodeLoop<S> {
                 biased;
                 () = self.ticks.wait() => {}
                 () = mailbox.woken() => {}
-                () = self.late_timer.wait(self.member.next_late_write()) => {}
+                () = self.late_timer.wait(self.core.next_late_write()) => {}
             }
         }
     }
@@ -178,7 +178,7 @@ impl<S: StateMachine> NodeLoop<S> {
                 let since_tick = self.mailbox.last_tick().elapsed();
                 let has_stalled = since_tick.saturating_sub(self.config.tick) > LONG_STALL;
                 // A single voter commits without connections, so it does not wait for its peers to reconnect.
-                if has_stalled && !self.member.is_only_voter() {
+                if has_stalled && !self.core.is_only_voter() {
                     tokio::time::sleep(RECONNECT_TIME).await;
                 }
                 self.tick()?;
@@ -186,12 +186,12 @@ impl<S: StateMachine> NodeLoop<S> {
             self.take_queues()?;
             self.publish_log_ends();
             self.publish_confirmation();
-            self.member.set_time(self.late_timer.now());
+            self.core.set_time(self.late_timer.now());
             self.start_jobs();
             if self.is_stopping {
                 return Ok(());
             }
-            if self.member.has_work() {
+            if self.core.has_work() {
                 let begin = Instant::now();
                 self.make_turn().await?;
                 // Clients that got an answer can make their next request now. Then the next append
@@ -211,7 +211,7 @@ impl<S: StateMachine> NodeLoop<S> {
         for input in queues.inputs.drain(..) {
             self.take_input(input)?;
         }
-        let term = self.member.term();
+        let term = self.core.term();
         if queues.proposals.iter().any(|it| it.is_outdated(term)) {
             // The clients of these proposals look for the new term in the status.
             self.publish_status();
@@ -236,34 +236,34 @@ impl<S: StateMachine> NodeLoop<S> {
     ///
     /// A leader proposes all waiting requests. A follower proposes up to [`FORWARDED_BYTES_MAX`].
     fn propose(&mut self, proposals: &mut Vec<QueuedRequest<S::Outcome>>) {
-        let (member, mut bytes) = (&mut self.member, 0);
+        let (core, mut bytes) = (&mut self.core, 0);
         let fits = |proposal: &&QueuedRequest<S::Outcome>| {
             bytes += proposal.data.len();
             bytes <= FORWARDED_BYTES_MAX
         };
-        let count = match member.led_term() {
+        let count = match core.led_term() {
             Some(_) => proposals.len(),
             None => proposals.iter().take_while(fits).count().max(1),
         };
         let taken = &mut proposals[..count];
-        member.record_proposals(taken.iter().map(|proposal| proposal.proposed_ns));
+        core.record_proposals(taken.iter().map(|proposal| proposal.proposed_ns));
         let requests = taken.iter_mut().map(|proposal| std::mem::take(&mut proposal.data));
-        let proposed = member.propose(requests);
+        let proposed = core.propose(requests);
         let mut waiters = self.waiters.lock();
-        let now = waiters.now(self.member.ticket());
+        let now = waiters.now(self.core.ticket());
         for QueuedRequest { request, answer, .. } in proposals.drain(..count) {
             match (proposed, answer) {
                 (Ok(()), Some(answer)) => waiters.proposals.add(request, now, answer),
                 (Ok(()), None) => {}
                 (Err(error), answer) => {
-                    self.member.metrics.failed_proposals.inc();
+                    self.core.metrics.failed_proposals.inc();
                     let _ = answer.map(|it| it.send(Err(error)));
                 }
             }
         }
     }
 
-    /// Makes one turn. See [`Member`].
+    /// Makes one turn. See [`NodeCore`].
     async fn make_turn(&mut self) -> Result<(), NodeError> {
         let (transport, mailbox) = (self.transport.clone(), self.mailbox.clone());
         let mut snapshots = Vec::new();
@@ -272,8 +272,8 @@ impl<S: StateMachine> NodeLoop<S> {
             false => send(&transport, &mailbox, message),
         };
         catch_panic(|| {
-            self.member.begin_turn(send);
-            self.member.apply_requests()
+            self.core.begin_turn(send);
+            self.core.apply_requests()
         })??;
         self.publish_log_ends();
         self.handle_updates();
@@ -284,14 +284,14 @@ impl<S: StateMachine> NodeLoop<S> {
         }
         let begin = Instant::now();
         catch_panic(|| {
-            self.member.persist(send)?;
+            self.core.persist(send)?;
             self.publish_log_ends();
-            self.member.end_turn()
+            self.core.end_turn()
         })??;
         self.last_sync = begin.elapsed();
         snapshots.into_iter().for_each(|snapshot| self.send_snapshot(snapshot));
         self.handle_updates();
-        self.mailbox.syncs.store(self.member.syncs(), Ordering::Relaxed);
+        self.mailbox.syncs.store(self.core.syncs(), Ordering::Relaxed);
         self.publish_status();
         Ok(())
     }
@@ -320,7 +320,7 @@ impl<S: StateMachine> NodeLoop<S> {
 
     /// Answers clients, and updates the peers of the transport.
     fn handle_updates(&mut self) {
-        let mut updates = self.member.take_updates();
+        let mut updates = self.core.take_updates();
         let Updates { applied, changed, readable, peers } = &mut updates;
         self.voters_changed |= !changed.is_empty() || !peers.is_empty();
         for change in peers.drain(..) {
@@ -339,16 +339,16 @@ impl<S: StateMachine> NodeLoop<S> {
         for (request, result) in changed.drain(..) {
             waiters.changes.answer(request, result.map_err(ProposeError::Refused));
         }
-        self.member.metrics.pending_proposals.set(waiters.proposals.len());
+        self.core.metrics.pending_proposals.set(waiters.proposals.len());
         waiters.send_answers();
-        self.member.recycle(updates);
-        if let Some(closed) = self.member.closed_terms().filter(|it| !waiters.has_closed(*it)) {
+        self.core.recycle(updates);
+        if let Some(closed) = self.core.closed_terms().filter(|it| !waiters.has_closed(*it)) {
             drop(waiters);
             // The clients of lost proposals look for the new leader in the status.
             self.publish_status();
             let recent_ticks = 2 * u64::from(self.config.election_ticks);
             let failed = self.waiters.lock().close(closed, recent_ticks);
-            self.member.metrics.failed_proposals.inc_by(failed);
+            self.core.metrics.failed_proposals.inc_by(failed);
         }
     }
 
@@ -370,8 +370,8 @@ impl<S: StateMachine> NodeLoop<S> {
     ///
     /// Publishes the last index before its fsync, so that background work can see that a write is in progress.
     fn publish_log_ends(&mut self) {
-        self.mailbox.has_backlog.store(self.member.has_backlog(), Ordering::Release);
-        let (commit, last_index) = self.member.log_ends();
+        self.mailbox.has_backlog.store(self.core.has_backlog(), Ordering::Release);
+        let (commit, last_index) = self.core.log_ends();
         if std::mem::replace(&mut self.published_ends, (commit, last_index)) != (commit, last_index)
         {
             self.mailbox.status.send_if_modified(|status| {
@@ -382,7 +382,7 @@ impl<S: StateMachine> NodeLoop<S> {
     }
 
     fn publish_confirmation(&mut self) {
-        let confirmation = self.member.confirmation(self.late_timer.now());
+        let confirmation = self.core.confirmation(self.late_timer.now());
         if std::mem::replace(&mut self.published_confirmation, confirmation) != confirmation {
             let with_instants = |Confirmation { term, sent, trusted_until }| {
                 let [sent, trusted_until] =
@@ -398,7 +398,7 @@ impl<S: StateMachine> NodeLoop<S> {
         self.mailbox.status.send_if_modified(|status| {
             let watched = |it: &Status| (it.term, it.leader, it.role, it.snapshot_index);
             let (before, term) = (watched(status), status.term);
-            self.member.update_status(status);
+            self.core.update_status(status);
             if status.leader.is_some() {
                 self.mailbox.election_end.store(0, Ordering::Relaxed);
             } else if self.config.pre_vote && status.term != term {
@@ -407,7 +407,7 @@ impl<S: StateMachine> NodeLoop<S> {
                 self.mailbox.election_end.store(end, Ordering::Relaxed);
             }
             if voters_changed {
-                self.member.update_voters(status);
+                self.core.update_voters(status);
             }
             voters_changed || before != watched(status)
         });
@@ -415,28 +415,28 @@ impl<S: StateMachine> NodeLoop<S> {
 
     fn take_input(&mut self, input: Input<S>) -> Result<(), NodeError> {
         if let Input::Unreachable(peer) | Input::StreamEnded(peer) = input
-            && self.member.forwards_to(peer)
+            && self.core.forwards_to(peer)
         {
             self.mailbox.broken_link.notify_waiters();
         }
         match input {
             Input::Message { message, received_ns } => {
                 // No further heartbeat follows one of an old term, so no tick may wait for that.
-                let is_current = message.term >= self.member.term();
+                let is_current = message.term >= self.core.term();
                 if message.message_type == MessageType::HEARTBEAT && is_current {
                     self.ticks.heard_heartbeat();
                 }
-                self.member.record_receipt(&message, received_ns);
-                self.member.receive(message)?;
+                self.core.record_receipt(&message, received_ns);
+                self.core.receive(message)?;
             }
-            Input::Snapshot { message, state } => self.member.receive_snapshot(message, state)?,
-            Input::Unreachable(peer) => self.member.report_unreachable(peer),
-            Input::StreamEnded(peer) => self.member.report_ended_stream(peer),
+            Input::Snapshot { message, state } => self.core.receive_snapshot(message, state)?,
+            Input::Unreachable(peer) => self.core.report_unreachable(peer),
+            Input::StreamEnded(peer) => self.core.forget_distance(peer),
             Input::SnapshotSent { peer, is_received } => {
-                self.member.report_snapshot(peer, is_received);
+                self.core.report_snapshot(peer, is_received);
             }
             Input::FinishedJob(finished) => {
-                self.member.finish_job((*finished)?)?;
+                self.core.finish_job((*finished)?)?;
                 // There may be no other work, and so no turn that would do this. Publish the status
                 // first, so that the client of a slow request sees it with its answer.
                 self.publish_status();
@@ -449,47 +449,46 @@ impl<S: StateMachine> NodeLoop<S> {
 
     fn take_request(&mut self, request: ClientRequest) {
         let mut waiters = self.waiters.lock();
-        let now = waiters.now(self.member.ticket());
+        let now = waiters.now(self.core.ticket());
         match request {
             ClientRequest::Read { answer } => {
                 let id = self.mailbox.next_id();
                 waiters.reads.add(id, now, answer);
-                self.member.read(id);
+                self.core.read(id);
             }
             ClientRequest::ReadLocally { answer } => {
                 let id = self.mailbox.next_id();
                 waiters.reads.add(id, now, answer);
                 drop(waiters);
-                self.member.read_locally(id);
+                self.core.read_locally(id);
                 // Answer now. Without other work, no turn would run to answer the read.
                 self.handle_updates();
             }
             ClientRequest::Change { change, answer } => {
                 let id = self.mailbox.next_id();
-                match self.member.change(id, &change) {
+                match self.core.change(id, &change) {
                     Ok(()) => waiters.changes.add(id, now, answer),
                     Err(error) => {
                         let _ = answer.send(Err(error));
                     }
                 }
             }
-            ClientRequest::Campaign => self.member.campaign(),
-            ClientRequest::Snapshot => self.member.snapshot_now(),
-            ClientRequest::TransferLeader { to } => self.member.transfer_leader(to),
+            ClientRequest::Campaign => self.core.campaign(),
+            ClientRequest::Snapshot => self.core.snapshot_now(),
+            ClientRequest::TransferLeader { to } => self.core.transfer_leader(to),
             ClientRequest::HandOver { choose, answer } => {
-                let _ = answer.send(self.member.hand_over(choose));
+                let _ = answer.send(self.core.hand_over(choose));
             }
             ClientRequest::Stop => self.is_stopping = true,
         }
     }
 
     fn tick(&mut self) -> Result<(), NodeError> {
-        self.member.metrics.failed_proposals.inc_by(self.waiters.lock().tick());
+        self.core.metrics.failed_proposals.inc_by(self.waiters.lock().tick());
         self.mailbox.ticks.fetch_add(1, Ordering::Relaxed);
         let last_tick = std::mem::replace(&mut *self.mailbox.last_tick(), Instant::now());
-        self.member.update_metrics(last_tick.elapsed());
-        self.mailbox.is_far_from_leader.store(self.member.is_far_from_leader(), Ordering::Relaxed);
-        if self.member.is_removed() {
+        self.core.update_metrics(last_tick.elapsed());
+        if self.core.is_removed() {
             self.removed_ticks += 1;
             if self.removed_ticks > self.config.ticks_in(REMOVED_TIME) {
                 return Err(NodeError::Removed(self.config.id));
@@ -497,10 +496,10 @@ impl<S: StateMachine> NodeLoop<S> {
         }
         // Under load the member is never idle, but some followers may get no entries.
         self.send_commit_notices();
-        self.member.tick_at(self.late_timer.now());
+        self.core.tick_at(self.late_timer.now());
         if let Some(rate) = &mut self.snapshot_rate {
             let (applied_bytes, receivers) =
-                (self.member.applied_bytes(), self.member.snapshot_receivers());
+                (self.core.applied_bytes(), self.core.snapshot_receivers());
             self.transport.set_snapshot_rate(Some(rate.tick(
                 applied_bytes,
                 receivers,
@@ -512,20 +511,20 @@ impl<S: StateMachine> NodeLoop<S> {
 
     fn send_commit_notices(&mut self) {
         let (transport, mailbox) = (&self.transport, &self.mailbox);
-        self.member.send_commit_notices(&mut |message| send(transport, mailbox, message));
+        self.core.send_commit_notices(&mut |message| send(transport, mailbox, message));
     }
 
     /// Starts the jobs that are due on other threads.
     fn start_jobs(&mut self) {
-        while let Some(job) = self.member.take_job() {
+        while let Some(job) = self.core.take_job() {
             if let Some(thread) = self.apply_thread.as_ref().filter(|_| job.is_batch()) {
                 thread.run(job);
                 continue;
             }
             let (mailbox, span) = (self.mailbox.clone(), Span::current());
-            let (observe, tick) = (self.member.observe, self.config.tick);
+            let (observe, tick) = (self.core.observe, self.config.tick);
             let has_slow_log = self.last_sync >= SLOW_SYNC;
-            let behind = if has_slow_log { self.member.jobs_behind(&job) } else { Vec::new() };
+            let behind = if has_slow_log { self.core.jobs_behind(&job) } else { Vec::new() };
             self.jobs.spawn_blocking(move || {
                 span.in_scope(|| run_in_a_row(job, behind, tick, observe, &mailbox));
             });
@@ -536,7 +535,7 @@ impl<S: StateMachine> NodeLoop<S> {
 
     /// Sends a snapshot, on another thread.
     fn send_snapshot(&mut self, message: Message) {
-        let state = self.member.sent_state(&message);
+        let state = self.core.sent_state(&message);
         let (transport, mailbox) = (self.transport.clone(), self.mailbox.clone());
         let state_bytes =
             self.snapshot_rate.as_ref().map(|rate| rate.state_bytes.clone()).unwrap_or_default();

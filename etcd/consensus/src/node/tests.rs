@@ -4,7 +4,7 @@ use super::apply_thread::BATCH_ENTRIES_MIN;
 use super::mailbox::Input;
 use super::{Node, ProposeOptions};
 use crate::config::{Founder, NodeConfig};
-use crate::member::{ProposeError, Status};
+use crate::node_core::{ProposeError, Status};
 use crate::state_machine::tests::{Tally, request};
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::{ClusterId, MemberId};

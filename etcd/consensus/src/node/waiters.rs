@@ -3,7 +3,7 @@
 //! Waking a task of another thread takes a system call. So the loop collects the answers of a turn, and
 //! wakes one task on the clients' runtime, which passes them on.
 
-use crate::member::{ClosedTerms, Loss, ProposeError, ReadError, Ticket};
+use crate::node_core::{ClosedTerms, Loss, ProposeError, ReadError, Ticket};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::runtime::Handle;
@@ -97,18 +97,15 @@ impl<O: Send + 'static> Waiters<O> {
             });
             sender
         });
-        let (proposals, changes) = (WaiterMap::default(), WaiterMap::default());
-        let reads = WaiterMap::default();
-        let (has_answered, overdue) = (false, 0);
         Self {
             timeout_ticks,
             now_ticks: 0,
-            has_answered,
-            overdue,
+            has_answered: false,
+            overdue: 0,
             closed: ClosedTerms::default(),
-            proposals,
-            changes,
-            reads,
+            proposals: WaiterMap::default(),
+            changes: WaiterMap::default(),
+            reads: WaiterMap::default(),
             batches,
         }
     }

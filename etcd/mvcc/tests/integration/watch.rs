@@ -199,8 +199,7 @@ fn notifies_quiet_watches_of_progress() {
 
 #[test]
 fn splits_large_responses_if_the_client_allows_it() {
-    let mut options = Options::default();
-    options.watch_fragment_bytes = 1000;
+    let options = Options { watch_fragment_bytes: 1000, ..Options::default() };
     let (store, _dir) = store_with(options);
     let watches = [true, false].map(|fragment| WatchCreateRequest { fragment, ..watch("a", 0) });
     let stream = watching(&store, &watches);

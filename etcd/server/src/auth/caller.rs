@@ -4,12 +4,13 @@ use super::jwt::Verified;
 use crate::config::values::auth::TokenKind;
 use crate::error::Error;
 use crate::member::{Member, Share};
+use crate::mutex::lock;
 use crate::state::auth::{Access, Owner};
 use crate::state::{Cluster, User};
 use bytes::Bytes;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use tokio::time::timeout;
 
 /// What a method needs while the authentication is on.
@@ -85,7 +86,7 @@ impl Connection {
     pub(crate) fn caller(&self, token: Option<&[u8]>) -> Caller {
         let token = token.map(|text| {
             let text = text.trim_prefix(b"Bearer ");
-            let mut last = self.last_token.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut last = lock(&self.last_token);
             last.take_if(|last| *last.text != *text);
             let new =
                 || Arc::new(Token { text: text.into(), verified: OnceLock::new(), holder: None });
@@ -103,7 +104,7 @@ impl Token {
         }
         match &member.config.auth.tokens {
             TokenKind::Simple => {
-                let now = member.server.node.machine().now();
+                let now = member.node.machine().now();
                 Some(User { name: member.state().tokens().user(&self.text, now)?, auth_revision })
             }
             TokenKind::Jwt(jwt) => {
@@ -250,7 +251,7 @@ impl Allowed {
 /// Waits until the member has applied all writes that the cluster has acknowledged.
 async fn catch_up(member: &Member) {
     // Without a leader, the caller must not wait for the timeout of a request.
-    let patience = member.server.node.config().election_timeout();
+    let patience = member.node.config().election_timeout();
     let _ = Box::pin(timeout(patience, member.read())).await;
 }
 

@@ -3,7 +3,7 @@
 //! Replacing a member destroys its data. So only damage gets that advice.
 
 use super::data_dir::LostLog;
-use super::remains::Remains;
+use super::remains::FilesLeft;
 use raftwire_consensus::{NodeError, OtherVoter};
 use raftwire_storage::snap::SnapError;
 use raftwire_storage::wal::WalError;
@@ -23,13 +23,13 @@ const CONFLICT: &str = "This member has committed entries that the others lack, 
 
 /// Returns the error as one text with its advice. `is_alone` says whether the cluster has no other
 /// voter, if that is known.
-pub(super) fn with_advice(error: &NodeError, is_alone: Option<bool>, remains: Remains) -> String {
+pub(super) fn with_advice(error: &NodeError, is_alone: Option<bool>, remains: FilesLeft) -> String {
     if let NodeError::State(error) = error
         && error.get_ref().is_some_and(|cause| cause.is::<OtherVoter>())
     {
         return format!("{error}. {OTHER_VOTER}");
     }
-    let has_database = matches!(remains, Remains::IntactDatabase | Remains::UncheckedDatabase);
+    let has_database = matches!(remains, FilesLeft::IntactDatabase | FilesLeft::UncheckedDatabase);
     let advice = match cause(error) {
         None if matches!(error, NodeError::Conflict { .. }) => CONFLICT,
         // All members have this entry, so a new member would end too.
@@ -44,12 +44,12 @@ pub(super) fn with_advice(error: &NodeError, is_alone: Option<bool>, remains: Re
                 .to_owned();
         }
         Some(ErrorKind::InvalidData) => match is_alone {
-            Some(true) if remains == Remains::WholeLog => {
+            Some(true) if remains == FilesLeft::WholeLog => {
                 "This is the only member, and its log is complete: copy the directory, move the file \
                 member/snap/db away, and start again. The member then rebuilds the database. Only if \
                 that fails, restore a backup. See docs/damage.md"
             }
-            Some(true) if remains == Remains::UnprovenLog => {
+            Some(true) if remains == FilesLeft::UnprovenLog => {
                 "This is the only member: keep the directory, and restore a backup into a new one \
                 (`etcdutl snapshot restore`). No witness covers all of its log, so it may have lost its end. \
                 Without a recent backup, start on a copy of the directory without member/snap/db, \
@@ -90,11 +90,11 @@ pub(super) fn with_advice(error: &NodeError, is_alone: Option<bool>, remains: Re
         }
     };
     let warning = match remains {
-        Remains::DamagedDatabase => {
+        FilesLeft::DamagedDatabase => {
             "The file member/snap/db is damaged too. Do not restore from it, because `etcdutl` \
             would hide the damage. "
         }
-        Remains::UncheckedDatabase if is_in_log(error) => {
+        FilesLeft::UncheckedDatabase if is_in_log(error) => {
             "The file member/snap/db has no checksums, so damage to it would go unnoticed. "
         }
         _ => "",
@@ -149,7 +149,7 @@ mod tests {
         for kind in [WouldBlock, PermissionDenied, StorageFull, NotADirectory, OutOfMemory, Other] {
             for is_alone in [None, Some(false), Some(true)] {
                 let error = NodeError::OpenState(io::Error::from(kind));
-                let text = with_advice(&error, is_alone, Remains::Unknown);
+                let text = with_advice(&error, is_alone, FilesLeft::Unknown);
                 assert!(!text.contains("remove") && !text.contains("restore"), "{text}");
             }
         }
@@ -159,7 +159,7 @@ mod tests {
     fn the_only_member_is_never_to_be_removed() {
         let lost = NodeError::EntriesLost { first: 1, last: 2 };
         let [alone, one_of_many] =
-            [true, false].map(|is_alone| with_advice(&lost, Some(is_alone), Remains::Unknown));
+            [true, false].map(|is_alone| with_advice(&lost, Some(is_alone), FilesLeft::Unknown));
         assert!(alone.contains("restore a backup") && !alone.contains("remove"), "{alone}");
         assert!(one_of_many.contains("remove this member"), "{one_of_many}");
         // The other members may all be learners.
@@ -169,10 +169,12 @@ mod tests {
     #[test]
     fn the_advice_for_a_lost_log_says_what_is_known_of_the_database() {
         let lost = NodeError::EntriesLost { first: 1, last: 2 };
-        assert!(!with_advice(&lost, Some(true), Remains::Unknown).contains("--skip-hash-check"));
+        assert!(!with_advice(&lost, Some(true), FilesLeft::Unknown).contains("--skip-hash-check"));
         for is_alone in [None, Some(false), Some(true)] {
-            assert!(with_advice(&lost, is_alone, Remains::DamagedDatabase).contains("damaged too"));
-            let text = with_advice(&lost, is_alone, Remains::UncheckedDatabase);
+            assert!(
+                with_advice(&lost, is_alone, FilesLeft::DamagedDatabase).contains("damaged too")
+            );
+            let text = with_advice(&lost, is_alone, FilesLeft::UncheckedDatabase);
             assert!(text.contains("no checksums"), "{text}");
         }
     }
@@ -183,7 +185,7 @@ mod tests {
         let foreign = io::Error::new(ErrorKind::InvalidData, "of another cluster");
         for (error, is_offered) in [(lost, true), (foreign, false)] {
             let error = NodeError::OpenState(error);
-            let text = with_advice(&error, Some(true), Remains::UncheckedDatabase);
+            let text = with_advice(&error, Some(true), FilesLeft::UncheckedDatabase);
             assert_eq!(text.contains("--skip-hash-check"), is_offered, "{text}");
             assert_eq!(text.contains("no checksums"), is_offered, "{text}");
         }

@@ -3,7 +3,7 @@
 use crate::client::Clients;
 use crate::config::ClientConfig;
 use crate::member::Member;
-use crate::peer::{LeaderClient, Others, PeerClient, Reason};
+use crate::peer::{CurrentPeers, LeaderClient, PeerClient, Reason};
 use crate::service::Dispatcher;
 use crate::tasks;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use tracing::info;
 pub struct Assembly {
     pub(crate) member: Arc<Member>,
     pub(crate) clients: Arc<Clients>,
-    pub(super) others: Arc<Others>,
+    pub(super) others: Arc<CurrentPeers>,
 }
 
 impl Assembly {
@@ -31,7 +31,7 @@ impl Assembly {
         let dispatcher = Dispatcher::new(member.clone(), leader);
         Self {
             clients: Arc::new(Clients::new(dispatcher, config, certificates_name_users)),
-            others: Arc::new(Others::new(member.clone(), peers)),
+            others: Arc::new(CurrentPeers::new(member.clone(), peers)),
             member,
         }
     }
@@ -55,11 +55,11 @@ impl Assembly {
         // time to restart. This member waits as long, but only if the quorum needs it.
         if had_streams && timeout_at(deadline, self.others.need_this_voter()).await == Ok(true) {
             info!("this member delays its stop, because the cluster needs it for a quorum");
-            if timeout_at(deadline, self.member.server.node.ended()).await.is_err() {
+            if timeout_at(deadline, self.member.node.ended()).await.is_err() {
                 // This member may have won an election during the wait.
                 self.others.hand_over(Reason::Stop).await;
             }
         }
-        timeout(self.member.timeout, self.member.server.node.stop()).await
+        timeout(self.member.timeout, self.member.node.stop()).await
     }
 }

@@ -10,6 +10,7 @@
 use super::ports::Ports;
 use super::roll_call::{CLUSTER_ID, shown};
 use crate::config::{Config, ListenUrl};
+use crate::mutex::lock;
 use crate::state::ETCD_VERSION;
 use hyper::body::Incoming;
 use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
@@ -19,7 +20,7 @@ use raftwire::{ClusterId, MemberId};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::str::FromStr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fmt, io};
 use tokio::task::JoinSet;
@@ -27,7 +28,7 @@ use tokio::time::sleep;
 
 /// How long a member listens. Each running peer asks at least twice for each stream in this time.
 pub(super) const SHORT_WAIT: Duration = Duration::from_millis(400);
-/// The same if the host may have just come up. A peer then repeats its unanswered SYN only after 1 s.
+/// The same if the machine may have just come up. A peer then repeats its unanswered SYN only after 1 s.
 const LONG_WAIT: Duration = Duration::from_millis(1300);
 const STEP: Duration = Duration::from_millis(20);
 
@@ -40,7 +41,7 @@ const SERVER_VERSION: HeaderName = HeaderName::from_static("x-server-version");
 
 /// A running member that takes this address for that of a peer.
 #[derive(Clone, Debug)]
-pub(super) struct Caller {
+pub(super) struct CallingPeer {
     pub(super) id: MemberId,
     pub(super) cluster: ClusterId,
     /// The member that it expects here. Only a request for a stream tells that.
@@ -48,7 +49,7 @@ pub(super) struct Caller {
     pub(super) urls: Vec<PeerUrl>,
 }
 
-impl Caller {
+impl CallingPeer {
     fn of(headers: &HeaderMap) -> Option<Self> {
         let urls: String = parse(headers, "x-peerurls").unwrap_or_default();
         Some(Self {
@@ -60,7 +61,7 @@ impl Caller {
     }
 }
 
-impl fmt::Display for Caller {
+impl fmt::Display for CallingPeer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "member {} at {}", self.id, shown(&self.urls))
     }
@@ -68,8 +69,8 @@ impl fmt::Display for Caller {
 
 /// The members that have called. Dropping it ends the answers.
 pub(super) struct Callers {
-    noted: Arc<Mutex<BTreeMap<MemberId, Caller>>>,
-    _tasks: JoinSet<()>,
+    noted: Arc<Mutex<BTreeMap<MemberId, CallingPeer>>>,
+    _tasks: [JoinSet<()>; 2],
 }
 
 impl Callers {
@@ -79,24 +80,24 @@ impl Callers {
         cluster: ClusterId,
         members: Option<String>,
     ) -> io::Result<Self> {
-        let noted = Arc::<Mutex<BTreeMap<MemberId, Caller>>>::default();
+        let noted = Arc::<Mutex<BTreeMap<MemberId, CallingPeer>>>::default();
         let shared = noted.clone();
-        let tasks = ports.answer_members(move |request: Request<Incoming>| {
-            if let Some(caller) = Caller::of(request.headers()) {
-                let mut noted = shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let tasks = ports.answer_peers(move |request: Request<Incoming>| {
+            if let Some(caller) = CallingPeer::of(request.headers()) {
+                let mut noted = lock(&shared);
                 if noted.len() < CALLERS_MAX {
                     let expects = caller.expects.or_else(|| noted.get(&caller.id)?.expects);
-                    noted.insert(caller.id, Caller { expects, ..caller });
+                    noted.insert(caller.id, CallingPeer { expects, ..caller });
                 }
             }
             respond(&request, cluster, members.as_deref())
         })?;
-        Ok(Self { noted, _tasks: tasks })
+        Ok(Self { noted, _tasks: [tasks, ports.answer_probes(None)?] })
     }
 
     /// Returns those that have called so far.
-    pub(super) fn all(&self) -> Vec<Caller> {
-        self.noted.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+    pub(super) fn all(&self) -> Vec<CallingPeer> {
+        lock(&self.noted).values().cloned().collect()
     }
 }
 

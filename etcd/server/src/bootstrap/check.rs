@@ -12,7 +12,7 @@ use super::founders::{self, Founders};
 use super::start::{StartError, check_version, configure, raise_file_limit};
 use super::{format_0, log, ports};
 use crate::config::{ClusterState, Config, ConfigError, Settings};
-use crate::member::Server;
+use crate::member::open_core;
 use crate::state::{
     ClusterMemberAttrSetRequest, ClusterVersion, MemberAttributes, Operation, Proposal, cluster_id,
     member_id,
@@ -180,7 +180,7 @@ fn open_member(
     let urls = config.initial_advertise_peer_urls.clone();
     node.members = vec![Founder { id, urls, is_learner: false }];
     configure(config, &mut node, &mut options);
-    let mut member = Server::open_only(node, &options, disk)?;
+    let mut member = open_core(&node, &options, disk)?;
     // This ends before the first slow request, such as a compaction, whose changes could fill the memory.
     let (mut applied, mut status) = (None, Status::default());
     while applied.replace(status.applied) != Some(status.applied) {

@@ -7,7 +7,7 @@ use super::folders::check_writable;
 use super::stored_log::Log;
 use crate::config::Config;
 use crate::member::ReleaseChoice;
-use crate::peer::Unapplied;
+use crate::peer::LogAtStart;
 use crate::state::unsupported::{Unsupported, value};
 use crate::state::{ClusterVersion, check_database, cluster_id, io_error};
 use bytes::Bytes;
@@ -44,7 +44,7 @@ pub(super) struct DataDir {
     pub(super) is_alone: Option<bool>,
     /// Whether another process may write the log during the check. The log then seems to lose records.
     pub(super) is_held: bool,
-    pub(super) unapplied: Unapplied,
+    pub(super) unapplied: LogAtStart,
 }
 
 /// What a directory with a log has.
@@ -101,7 +101,7 @@ impl DataDir {
         let dir = config.data_dir();
         let (wal, snap) = (wal_dir(config), snap_dir(config));
         let (is_forced, founds_alone) = (config.founding.force_new_cluster, config.founds_alone());
-        let (is_alone, is_held, unapplied) = (None, false, Unapplied::default());
+        let (is_alone, is_held, unapplied) = (None, false, LogAtStart::default());
         let database = snap.join("db");
         Self {
             disk,

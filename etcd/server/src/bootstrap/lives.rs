@@ -2,7 +2,7 @@
 
 use super::cluster::ClusterError;
 use super::data_dir::wal_dir;
-use super::room::Room;
+use super::room::SpaceWaiter;
 use super::start::{self, Process, StartError, raise_file_limit};
 use super::threads::ClientThreads;
 use super::{format_0, founders, log, mend, systemd};
@@ -82,14 +82,15 @@ fn run(config: &mut Config) -> Result<(), StartError> {
         "early-commit" = ?config.early_commit,
         "peer-compression" = config.service.upkeep.compresses(),
         "mend" = config.mends,
-        "memory-limit" = config.host.memory_bytes,
+        "memory-limit" = config.resources.memory_bytes,
         "settings" = config.origins(),
         "starting a member"
     );
     founders::check_flags(config).map_err(ClusterError::from)?;
     format_0::refuse(&config.data_dir()).map_err(StartError::Node)?;
     raise_file_limit();
-    let (mut process, mut room, mut accepts_damage) = (Process::default(), Room::default(), false);
+    let (mut process, mut room, mut accepts_damage) =
+        (Process::default(), SpaceWaiter::default(), false);
     loop {
         let watch = Arc::default();
         let error = match start::run(config, &watch, &mut process, accepts_damage) {
@@ -125,7 +126,7 @@ async fn cure(
     config: &Config,
     error: StartError,
     watch: &Arc<DiskWatch>,
-    room: &mut Room,
+    room: &mut SpaceWaiter,
     accepts_damage: &mut bool,
 ) -> Result<(), StartError> {
     // A thread that still has a file could write to it during the next run.
@@ -170,7 +171,7 @@ async fn cure(
                 cause = Sickness::FullDisk.name(),
                 "this member is sick: {cause}. The disk is full. Make room for 70 MB without touching the \
                 data directory. {}",
-                Room::outlook(config)
+                SpaceWaiter::outlook(config)
             );
             config.world.observe(Incident::AwaitsRoom);
             room.wait(config)

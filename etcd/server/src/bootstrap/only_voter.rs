@@ -3,7 +3,7 @@
 //! Such a member needs nobody's vote. It would serve its empty or old store, and acknowledge writes
 //! that the cluster never gets.
 
-use super::callers::{self, Caller, Callers};
+use super::callers::{self, Callers, CallingPeer};
 use super::cluster::ClusterError;
 use super::data_dir::wal_dir;
 use super::ports::Ports;
@@ -28,12 +28,12 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
 pub(super) async fn check_new(
     id: MemberId,
     cluster: ClusterId,
-    callers: &[Caller],
+    callers: &[CallingPeer],
     client: &PeerClient,
 ) -> Result<(), ClusterError> {
     // The cluster has another id if it had more founders than the flags name now. But the caller may
     // also be a founder with wrong flags, which has never seen this member.
-    let knows_member = async |caller: &Caller| {
+    let knows_member = async |caller: &CallingPeer| {
         let lists_it =
             |answer: Answer| answer.members.iter().any(|it| it.id == id.0 && it.has_started());
         caller.cluster == cluster

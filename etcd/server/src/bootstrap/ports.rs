@@ -13,8 +13,8 @@ use crate::client::{Acceptor, Port, Serves};
 use crate::config::protection::{Protection, ProtectionError};
 use crate::config::values::ports::PortsConfig;
 use crate::config::{Config, ListenUrl, ServiceConfig};
-use crate::member::Server;
 use crate::member::health::Sickness;
+use crate::member::{Applier, start_node_with};
 use crate::peer::PeerClient;
 use crate::state::State;
 use crate::world::{Accept, AnyListener, World};
@@ -25,7 +25,7 @@ use plan::{Plan, plan, resolve};
 use raftwire::raftpb::Message;
 use raftwire::tls::{Tls, TlsError};
 use raftwire::transport::{Cleartext, SocketOptions, Transport};
-use raftwire_consensus::{NodeConfig, NodeError, StartOptions};
+use raftwire_consensus::{Node, NodeConfig, NodeError, StartOptions};
 use raftwire_storage::disk::Disk;
 use socket::{Binder, Bound};
 use std::io;
@@ -226,17 +226,7 @@ impl Ports {
         PeerClient::new(&*self.world, self.peer_tls.clone())
     }
 
-    /// Answers members and probes before this one has started. Stops when the result is dropped.
-    pub(super) fn answer_members(
-        &self,
-        answer: impl Fn(Request<Incoming>) -> Response<String> + Clone + Send + Sync + 'static,
-    ) -> io::Result<JoinSet<()>> {
-        let mut tasks = self.answer_peers(answer)?;
-        self.answer_probes(None, &mut tasks)?;
-        Ok(tasks)
-    }
-
-    /// Answers only members. Stops when the result is dropped.
+    /// Answers peers for a member that does not run, until the result is dropped.
     pub(super) fn answer_peers(
         &self,
         answer: impl Fn(Request<Incoming>) -> Response<String> + Clone + Send + Sync + 'static,
@@ -248,35 +238,30 @@ impl Ports {
         Ok(tasks)
     }
 
-    /// Answers probes for a stopped member, until the result is dropped.
-    pub(super) fn answer_sick(&self, sickness: Sickness) -> io::Result<JoinSet<()>> {
+    /// Answers probes for a member that does not run, until the result is dropped.
+    pub(super) fn answer_probes(&self, sickness: Option<Sickness>) -> io::Result<JoinSet<()>> {
         let mut tasks = JoinSet::new();
-        self.answer_probes(Some(sickness), &mut tasks)?;
-        Ok(tasks)
-    }
-
-    fn answer_probes(&self, sickness: Option<Sickness>, tasks: &mut JoinSet<()>) -> io::Result<()> {
         let answer = move |request: Request<Incoming>| probes::answer(request.uri(), sickness);
         for open in self.waiting.iter().filter(|it| it.serves == Some(Serves::Metrics)) {
             let mut port = open.port()?;
             port.tls = port.tls.map(without_http2);
             tasks.spawn(self.early_probes.clone().answer(port, "client", answer));
         }
-        Ok(())
+        Ok(tasks)
     }
 
-    /// Starts the member, with the TLS and the timeouts for members.
-    pub(super) fn start_server(
+    /// Starts the member's node, with the TLS and the timeouts for members.
+    pub(super) fn start_node(
         &self,
         mut node: NodeConfig,
         options: &StartOptions,
-        disk: Arc<dyn Disk>,
+        disk: &Arc<dyn Disk>,
         service: &ServiceConfig,
         prepare: impl FnOnce(&NodeConfig, &State),
-    ) -> Result<Server, NodeError> {
+    ) -> Result<Node<Applier>, NodeError> {
         node.tls.clone_from(&self.peer_tls);
         let PortsConfig { raft_read_timeout: read, raft_write_timeout: write, .. } = self.config;
-        Server::start_with(node, options, service, disk, prepare, |transport| {
+        start_node_with(&node, options, service, disk, prepare, |transport| {
             // As etcd does, the member admits anybody unless its flags name a CA, and it follows each URL as it is.
             (transport.trusts_network, transport.cleartext) = (true, Cleartext::Warn);
             (transport.timeouts.read, transport.timeouts.write) = (read, write);
@@ -295,7 +280,7 @@ impl Ports {
 
     /// Serves what needs no quorum: the other members, metrics and probes. Call it within a runtime.
     pub(super) fn serve_members(&mut self, assembly: &Assembly) -> Result<(), PortsError> {
-        let node = &assembly.member.server.node;
+        let node = &assembly.member.node;
         for Open { bound, tls, .. } in self.waiting.extract_if(.., |it| it.serves.is_none()) {
             info!(address = bound.address, "serving peer traffic");
             let _entered = node.handle().enter();

@@ -12,7 +12,7 @@ use std::io::{self, ErrorKind};
 
 /// The state of the remaining files, after one file was found damaged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Remains {
+pub(super) enum FilesLeft {
     /// The check has found no file from which the data can be recovered.
     Unknown,
     /// A start can rebuild the database from the log.
@@ -25,7 +25,7 @@ pub(super) enum Remains {
     DamagedDatabase,
 }
 
-impl Remains {
+impl FilesLeft {
     /// Reads the log after damage to the database, and the database after any other damage.
     pub(super) fn after(damage: &NodeError, dir: &DataDir) -> Self {
         if let NodeError::OpenState(error) | NodeError::State(error) = damage
@@ -62,16 +62,16 @@ fn log_since_founding(dir: &DataDir) -> Option<Log> {
     is_usable.then_some(log)
 }
 
-fn verify_database(dir: &DataDir) -> io::Result<Remains> {
+fn verify_database(dir: &DataDir) -> io::Result<FilesLeft> {
     // A failed start may have created an empty database.
     if check_file(dir, &dir.database)?.is_none_or(|database| database.index == 0) {
-        return Ok(Remains::Unknown);
+        return Ok(FilesLeft::Unknown);
     }
     let file = Unchanged(dir.disk.open_database(&dir.database)?);
     let database = Database::with_file(Box::new(file), &database_options());
     match database.and_then(|database| database.verify()) {
-        Ok(true) => Ok(Remains::IntactDatabase),
-        Ok(false) => Ok(Remains::UncheckedDatabase),
+        Ok(true) => Ok(FilesLeft::IntactDatabase),
+        Ok(false) => Ok(FilesLeft::UncheckedDatabase),
         Err(error) => Err(io_error(&dir.database, &error.into())),
     }
 }

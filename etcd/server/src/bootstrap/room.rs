@@ -26,12 +26,12 @@ const PAUSE_MAX: Duration = Duration::from_secs(16);
 const MEMORY: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
-pub(super) struct Room {
+pub(super) struct SpaceWaiter {
     /// When the last wait ended, and its pause.
     last: Option<(Instant, Duration)>,
 }
 
-impl Room {
+impl SpaceWaiter {
     /// Tells the operator how [`wait`](Self::wait) will end.
     pub(super) fn outlook(config: &Config) -> String {
         if has_probes(config) {
@@ -51,7 +51,7 @@ impl Room {
     pub(super) async fn wait(&mut self, config: &Config) -> io::Result<()> {
         // The followers replace their leader at once if its port refuses connections.
         let ports = Ports::open_stopped(config, false).map_err(io::Error::other)?;
-        let _answering = ports.answer_sick(Sickness::FullDisk)?;
+        let _answering = ports.answer_probes(Some(Sickness::FullDisk))?;
         let recent = self.last.filter(|(end, _)| end.elapsed() < MEMORY);
         let pause = recent.map_or(PERIOD, |(_, pause)| (2 * pause).min(PAUSE_MAX));
         sleep(pause).await;

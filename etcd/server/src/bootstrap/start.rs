@@ -5,13 +5,13 @@ use super::assembly::Assembly;
 use super::cluster::{self, ClusterError};
 use super::data_dir::DataDir;
 use super::ports::{Ports, PortsError};
-use super::remains::Remains;
+use super::remains::FilesLeft;
 use super::threads::ClientThreads;
 use super::{defrag, mend, stop_mark, systemd};
 use crate::config::{Config, ConfigError};
 use crate::member::Member;
 use crate::member::health::{Condition, DiskWatch, Health};
-use crate::peer::{ListingHandler, PeerHandler, learn_patch};
+use crate::peer::{PeerHandler, learn_patch};
 use crate::state::{ClusterVersion, MemberAttributes, io_error, is_about};
 use crate::tasks::{InitialCheckError, check_initially, publish, publish_again, v2};
 use futures_util::future::BoxFuture;
@@ -71,11 +71,11 @@ impl StartError {
     /// Explains why the member cannot open its directory.
     pub(super) fn of_dir(error: &NodeError, dir: &DataDir) -> Self {
         let is_damage = cause(error) == Some(ErrorKind::InvalidData);
-        let remains = if is_damage { Remains::after(error, dir) } else { Remains::Unknown };
+        let remains = if is_damage { FilesLeft::after(error, dir) } else { FilesLeft::Unknown };
         Self::of(error, &dir.database, dir.is_alone, remains)
     }
 
-    fn of(error: &NodeError, database: &Path, is_alone: Option<bool>, remains: Remains) -> Self {
+    fn of(error: &NodeError, database: &Path, is_alone: Option<bool>, remains: FilesLeft) -> Self {
         let text = with_advice(error, is_alone, remains);
         match (error, cause(error)) {
             (_, Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded)) => {
@@ -93,7 +93,7 @@ impl StartError {
 
     fn damaged(copy: Option<mend::Staged>) -> Self {
         let error = NodeError::State(io::Error::new(ErrorKind::InvalidData, "it is damaged"));
-        let text = with_advice(&error, Some(false), Remains::Unknown);
+        let text = with_advice(&error, Some(false), FilesLeft::Unknown);
         Self::Damaged { text, cause: error.to_string(), copy }
     }
 
@@ -115,7 +115,7 @@ impl StartError {
             _ => None,
         };
         let first = first.map(NodeError::State);
-        Self::of(first.as_ref().unwrap_or(error), file, is_alone, Remains::Unknown)
+        Self::of(first.as_ref().unwrap_or(error), file, is_alone, FilesLeft::Unknown)
     }
 }
 
@@ -152,7 +152,7 @@ pub(super) fn run(
     process.has_started = true;
     threads.handle.block_on(async {
         let stop_request = process.stop_request(config)?;
-        let node = &assembly.member.server.node;
+        let node = &assembly.member.node;
         // This also fails if the member has ended already. Its own error then says why.
         if let Err(error) = ports.serve_members(&assembly)
             && timeout(ENDING_TIME_MAX, node.ended()).await.is_err()
@@ -198,7 +198,7 @@ fn start(
     dir.prepare(&*disk, contents.as_ref()).map_err(failed)?;
     defrag::at_start(&dir.snap, config.founding.defrag_threshold_mib);
     let ports = Ports::open(config)?;
-    let handler = ListingHandler::new(PeerHandler::default(), dir.unapplied.clone());
+    let handler = PeerHandler::default();
     let mut options = StartOptions::default();
     let found =
         cluster::find(config, &ports, dir.is_alone == Some(true), &mut options.founder_names);
@@ -208,16 +208,15 @@ fn start(
     configure(config, &mut node, &mut options);
     if accepts_damage {
         // The member can send no snapshot, so its log must serve a healthy member that is behind.
-        let affordable = config.host.memory_bytes.map_or(u64::MAX, |limit| limit / 8);
+        let affordable = config.resources.memory_bytes.map_or(u64::MAX, |limit| limit / 8);
         node.catch_up_bytes = node.catch_up_bytes.max(DAMAGED_LOG_BYTES.min(affordable));
         (node.catch_up_entries, options.state_may_be_damaged) = (u64::MAX, true);
     }
     let prepare = |node: &_, state: &_| {
         threads.handle.block_on(learn_patch(node, state, &ports.peer_client()))
     };
-    let server =
-        ports.start_server(node, &options, disk, &config.service, prepare).map_err(failed)?;
-    let member = Member::new(server, config.service.clone(), &config.host);
+    let node = ports.start_node(node, &options, &disk, &config.service, prepare).map_err(failed)?;
+    let member = Member::new(node, config.service.clone(), &config.resources);
     let (world, health) = (config.world.clone(), Health::new(watch.clone()));
     let (is_suspect, is_verified) = (member.store().is_suspect(), member.store().is_verified());
     let member =
@@ -226,7 +225,7 @@ fn start(
         member.health.advance(Condition::after_damage);
     }
     let assembly = Assembly::new(member, &config.clients, config.tls.client_cert_auth);
-    handler.attach(&assembly.member);
+    handler.attach(&assembly.member, dir.unapplied);
     Ok((assembly, ports))
 }
 
@@ -295,7 +294,7 @@ async fn stop(config: &Config, assembly: &Assembly) -> Result<(), StartError> {
     info!("received a signal, and stops when the open requests have ended");
     systemd::notify(systemd::STOPPING);
     stop_in_time(assembly).await?;
-    if assembly.member.server.node.status().voters == [assembly.member.id.0] {
+    if assembly.member.node.status().voters == [assembly.member.id.0] {
         stop_mark::leave(&config.data_dir());
     }
     Ok(())

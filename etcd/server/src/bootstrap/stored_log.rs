@@ -1,8 +1,8 @@
 //! Reads what the check of a data directory must know about its log. Changes no byte.
 
-use crate::peer::Unapplied;
+use crate::peer::LogAtStart;
 use crate::state::Operation;
-use crate::state::entry::{self, Meaning};
+use crate::state::entry::{self, LoggedRequest};
 use crate::state::unsupported::Unsupported;
 use crate::state::v2_members;
 use raftwire::MemberId;
@@ -35,7 +35,7 @@ pub(super) struct Log {
     pub(super) snapshots: Vec<SnapshotRecord>,
     /// The entries that the member cannot apply, with their indexes.
     pub(super) refused: Vec<(u64, Unsupported)>,
-    pub(super) unapplied: Unapplied,
+    pub(super) unapplied: LogAtStart,
     /// Which durable records are lost, if any.
     pub(super) loss: Option<WalError>,
     /// Whether the lost records may be those that a running member wrote while it was copied.
@@ -123,8 +123,8 @@ impl Log {
             return;
         }
         match entry::read_for_v2(data) {
-            Some(Meaning::V2(request)) if request.may_create() => self.v2_entry = index,
-            Some(Meaning::Operation(_, Operation::MemberAttributes(set))) if index > applied => {
+            Some(LoggedRequest::V2(request)) if request.may_create() => self.v2_entry = index,
+            Some(LoggedRequest::Operation(Operation::MemberAttributes(set))) if index > applied => {
                 self.unapplied.started.extend(set.attributes.map(|it| (set.member_id, it)));
             }
             _ => {}

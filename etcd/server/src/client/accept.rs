@@ -2,6 +2,7 @@
 
 use super::http1::Http1;
 use super::places::Places;
+use crate::mutex::lock;
 use crate::world::AnyListener;
 use bytes::BytesMut;
 use hyper::body::Incoming;
@@ -12,7 +13,7 @@ use rustix::io::Errno;
 use std::error::Error;
 use std::io::{self, Cursor};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, BufReader, join, split};
 use tokio::net::TcpListener;
@@ -155,7 +156,7 @@ impl Acceptor {
         {
             return debug!(?from, "a connection ended before its handshake: {error}");
         }
-        let mut rejections = self.rejections.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rejections = lock(&self.rejections);
         let (begin, count) = &mut *rejections;
         if begin.elapsed() >= REJECTIONS_PERIOD {
             (*begin, *count) = (Instant::now(), 0);

@@ -41,7 +41,7 @@ impl Access {
         }
         debug!(host, "rejecting HTTP request to prevent DNS rebinding attacks");
         let text = format!(
-            "The Host header was unrecognized. Add {host:?} to --host-whitelist, or use TLS.\n\
+            "The Resources header was unrecognized. Add {host:?} to --host-whitelist, or use TLS.\n\
             This check prevents DNS rebinding attacks (CVE-2018-5702).\n"
         );
         let mut response =

@@ -31,7 +31,7 @@ const KEEP_LINE_BREAK: [&str; 7] = [
 ];
 
 /// What a key stands for.
-enum Meaning<'a> {
+enum KeyKind<'a> {
     Flag(&'a Arg),
     /// A flag that etcd reads only as this key of a section.
     Misplaced(&'a Arg, String),
@@ -80,15 +80,15 @@ pub(super) fn read(
             return Err(refuse("a name has a comma, or is empty. Write several names as a list"));
         }
         let is_in_section_for_tls = keys.len() > 1 && keys[0].ends_with("-transport-security");
-        let (arg, right_key) = match meaning(command, &keys) {
+        let (arg, right_key) = match key_kind(command, &keys) {
             // As in etcd, null stands for the default.
             _ if values.is_empty() => continue,
             _ if is_empty && is_in_section_for_tls => continue,
-            Ok(Meaning::Flag(arg)) => (arg, None),
-            Ok(Meaning::Misplaced(arg, key)) => (arg, Some(key)),
+            Ok(KeyKind::Flag(arg)) => (arg, None),
+            Ok(KeyKind::Misplaced(arg, key)) => (arg, Some(key)),
             _ if is_empty => continue,
-            Ok(Meaning::Nothing) if is_off && is_in_section_for_tls => continue,
-            Ok(Meaning::Nothing) => {
+            Ok(KeyKind::Nothing) if is_off && is_in_section_for_tls => continue,
+            Ok(KeyKind::Nothing) => {
                 let why = "etcd has no such key, or it has no effect here";
                 warnings.push(format!("ignored {origin}: {why}"));
                 continue;
@@ -174,13 +174,13 @@ fn read_text(path: &Path) -> Result<String, String> {
 }
 
 /// Fails for a key that may ask for something which the member would not do.
-fn meaning<'a>(command: &'a Command, keys: &[String]) -> Result<Meaning<'a>, String> {
+fn key_kind<'a>(command: &'a Command, keys: &[String]) -> Result<KeyKind<'a>, String> {
     let find = |flag: &str| command::find(command, flag).filter(|_| flag != CONFIG_FILE);
-    let Some((first, below)) = keys.split_first() else { return Ok(Meaning::Nothing) };
+    let Some((first, below)) = keys.split_first() else { return Ok(KeyKind::Nothing) };
     if let Some(section) = SECTIONS.iter().find(|section| section.name == first) {
         let key = below.join(".");
         if let Some((_, flag)) = section.keys.iter().find(|(other, _)| *other == key) {
-            return Ok(find(flag).map_or(Meaning::Nothing, Meaning::Flag));
+            return Ok(find(flag).map_or(KeyKind::Nothing, KeyKind::Flag));
         }
         if section.is_strict {
             let keys: Vec<_> = section.keys.iter().map(|(key, _)| *key).collect();
@@ -193,13 +193,13 @@ fn meaning<'a>(command: &'a Command, keys: &[String]) -> Result<Meaning<'a>, Str
             Err(format!("{first} has no keys below it. Write its value as for the flag, in quotes"))
         }
         Some(arg) => Ok(match in_section(flag) {
-            Some(key) => Meaning::Misplaced(arg, key),
-            None => Meaning::Flag(arg),
+            Some(key) => KeyKind::Misplaced(arg, key),
+            None => KeyKind::Flag(arg),
         }),
         None if keys.iter().any(|key| is_about_tls(key)) => {
             Err("it looks like a key for TLS. Check its name and its indentation".to_owned())
         }
-        None => Ok(Meaning::Nothing),
+        None => Ok(KeyKind::Nothing),
     }
 }
 

@@ -13,7 +13,7 @@
 //! hints          says what to write instead of an invalid value
 //! command_line, variables, file     the three sources
 //! settings       Settings: merges the sources, and parses the values
-//! host           the processors and the memory that the process may use
+//! resources      the processors and the memory that the process may use
 //! validated      Config: checks the settings against each other
 //! protection     TLS for both ports
 //! reference      generates docs/flags.md, and compares the flags with those of etcd
@@ -26,13 +26,13 @@ mod command;
 mod command_line;
 mod file;
 mod hints;
-mod host;
 mod lacking;
 mod listen_url;
 mod numbers;
 pub(crate) mod protection;
 #[cfg(test)]
 mod reference;
+mod resources;
 mod secrets;
 mod settings;
 mod source;
@@ -43,8 +43,8 @@ mod validated;
 pub(crate) mod values;
 mod variables;
 
-pub(crate) use host::{Host, files_max};
 pub(crate) use listen_url::ListenUrl;
+pub(crate) use resources::{Resources, files_max};
 pub(crate) use secrets::{shown, without_passwords};
 pub use settings::Settings;
 pub(crate) use validated::{Config, ConfigError};

@@ -1,6 +1,6 @@
 //! Checks the settings against each other.
 
-use super::host::Host;
+use super::resources::Resources;
 use super::secrets::shown;
 use super::settings::Settings;
 use super::source::{Given, origin};
@@ -77,7 +77,7 @@ pub(crate) enum ConfigError {
 pub(crate) struct Config {
     values: Values,
     given: Vec<Given>,
-    pub(crate) host: Host,
+    pub(crate) resources: Resources,
     pub(crate) world: Arc<dyn World>,
     /// How many threads serve clients.
     pub(crate) client_threads: usize,
@@ -93,8 +93,8 @@ impl Config {
     }
 
     pub(crate) fn new(settings: &Settings) -> Result<Self, ConfigError> {
-        let host = Host::detect();
-        let client_threads = client_threads(&host, std::env::var_os(CLIENT_THREADS))?;
+        let resources = Resources::detect();
+        let client_threads = client_threads(&resources, std::env::var_os(CLIENT_THREADS))?;
         let (mut values, given) = (settings.values.clone(), settings.given.clone());
         // Samples spell out this default. As in etcd, it follows the name of the member.
         if given.iter().any(|it| it.flag == "initial-cluster" && it.text == DEFAULT_CLUSTER)
@@ -106,7 +106,7 @@ impl Config {
         let early_commit = early_commit(std::env::var_os(EARLY_COMMIT))?;
         let mends = is_on(MEND, std::env::var_os(MEND), true)?;
         let world = Arc::new(OsWorld::default());
-        let config = Self { values, given, host, world, client_threads, early_commit, mends };
+        let config = Self { values, given, resources, world, client_threads, early_commit, mends };
         if config.listen_peer_urls.is_empty() {
             return Err(ConfigError::NoPeerUrl(config.origin("listen-peer-urls")));
         }
@@ -210,9 +210,9 @@ fn make_room_for_requests(node: &mut NodeConfig) {
 }
 
 /// Returns the number of threads for clients. By default they leave a processor to the member's own thread.
-fn client_threads(host: &Host, variable: Option<OsString>) -> Result<usize, ConfigError> {
+fn client_threads(resources: &Resources, variable: Option<OsString>) -> Result<usize, ConfigError> {
     let Some(text) = variable.filter(|text| !text.is_empty()) else {
-        return Ok(host.processors.saturating_sub(1).clamp(1, CLIENT_THREADS_MAX));
+        return Ok(resources.processors.saturating_sub(1).clamp(1, CLIENT_THREADS_MAX));
     };
     let text = text.to_string_lossy();
     let threads = text.trim().parse().ok().filter(|it| (1..=CLIENT_THREADS_MAX).contains(it));
@@ -279,7 +279,7 @@ mod tests {
     #[test]
     fn the_threads_follow_the_processors_unless_a_variable_sets_them() {
         let threads = |processors, text: &str| {
-            client_threads(&Host { processors, memory_bytes: None }, Some(text.into())).ok()
+            client_threads(&Resources { processors, memory_bytes: None }, Some(text.into())).ok()
         };
         assert_eq!([1, 2, 4, 16, 256].map(|it| threads(it, "")), [1, 1, 3, 15, 64].map(Some));
         let set = ["4", "4\r", "0", "65", "many"].map(|text| threads(2, text));

@@ -25,7 +25,7 @@ const FREE_BYTES: u64 = 1 << 20;
 pub(crate) async fn raise(member: &Member, about: MemberId, kind: AlarmType) -> Result<(), Error> {
     let (action, alarm) = (AlarmAction::Activate.into(), kind.into());
     let request = AlarmRequest { action, member_id: about.0, alarm };
-    let term = member.server.node.with_status(|status| status.term);
+    let term = member.node.with_status(|status| status.term);
     decide(member, term, member.root().as_ref(), Proposal::control(tags::ALARM, &request)).await
 }
 

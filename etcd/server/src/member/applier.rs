@@ -1,10 +1,11 @@
 //! Connects the state to consensus: applies entries, commits the database, and exchanges snapshots.
 
 use super::commit_pace::CommitPace;
-use super::storm::Storm;
+use super::storm::RevocationStorm;
 use super::unapplied::Unapplied;
 use super::v2::unix_nanos;
 use crate::metrics::{CompactionTimes, SlowLog};
+use crate::mutex::lock;
 use crate::state::{ClusterVersion, Outcome, State, entry, io_error, v2_members};
 use bytes::Bytes;
 use prometheus::Histogram;
@@ -18,7 +19,7 @@ use std::fmt;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -36,14 +37,14 @@ const CLEANING_PAUSE: Duration = Duration::from_micros(200);
 
 /// The state machine of a member: the store, in the file `db`.
 pub struct Applier {
-    pub(super) state: State,
+    pub(crate) state: State,
     options: Options,
     disk: Arc<dyn Disk>,
     pub(super) pace: CommitPace,
     /// The last applied entry. Locked while an entry is applied.
     applied: Mutex<u64>,
     pub(super) unapplied: Unapplied,
-    storm: Mutex<Storm>,
+    storm: Mutex<RevocationStorm>,
     /// Locked while a compaction removes old versions.
     cleaning: Mutex<()>,
     /// Notified after each commit during a compaction.
@@ -199,7 +200,7 @@ impl StateMachine for Applier {
         entry::may_commit_early(request)
     }
 
-    fn foresee(&self, entry: Committed<'_>) {
+    fn note_appended(&self, entry: Committed<'_>) {
         if let Some(effect) = entry.request.and_then(entry::lease_effect) {
             self.unapplied.add(entry.term, entry.index, effect);
         }
@@ -282,11 +283,7 @@ impl StateMachine for Applier {
         }
     }
 
-    fn encode_members(&self, members: &Members) -> Bytes {
-        self.encode_members_later(members)()
-    }
-
-    fn encode_members_later(&self, members: &Members) -> Box<dyn FnOnce() -> Bytes + Send> {
+    fn encode_members(&self, members: &Members) -> Box<dyn FnOnce() -> Bytes + Send> {
         let mut dump = self.state.v2.lock().dump();
         v2_members::complete(&mut dump, members, &self.state.cluster().published());
         Box::new(move || dump.to_json().into())
@@ -318,12 +315,7 @@ impl StateMachine for Applier {
         self.state.v2.replay(entry, || self.state.rules());
     }
 
-    fn review<'a>(
-        &self,
-        members: &Members,
-        _data: &[u8],
-        requests: impl Iterator<Item = &'a Bytes>,
-    ) {
+    fn review<'a>(&self, members: &Members, requests: impl Iterator<Item = &'a Bytes>) {
         self.state.correct_cluster(members, requests);
     }
 
@@ -342,10 +334,6 @@ fn load_v2(dump: &[u8]) -> io::Result<raftwire_v2::Store> {
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -353,11 +341,11 @@ mod tests {
     use crate::messages::CompactionRequest;
     use crate::state::{InternalRaftRequest, Operation, RequestHeader};
     use prost::Message;
-    use raftwire_consensus::Member;
+    use raftwire_consensus::NodeCore;
     use raftwire_mvcc::messages::PutRequest;
     use raftwire_storage::disk::OsDisk;
 
-    fn turns(member: &mut Member<Applier>) {
+    fn turns(member: &mut NodeCore<Applier>) {
         while member.has_work() {
             member.begin_turn(&mut |_| {});
             member.apply_requests().unwrap();
@@ -366,18 +354,18 @@ mod tests {
         }
     }
 
-    fn only_member(dir: &Path) -> Member<Applier> {
+    fn only_member(dir: &Path) -> NodeCore<Applier> {
         let disk: Arc<dyn Disk> = Arc::new(OsDisk::new());
         let open = |dir: &Path| Applier::open(disk.clone(), dir, Options::default());
         let mut member =
-            Member::open(only_voter(dir), &Default::default(), open, &disk, 1).unwrap();
+            NodeCore::open(only_voter(dir), &Default::default(), open, &disk, 1).unwrap();
         turns(&mut member);
         member.campaign();
         turns(&mut member);
         member
     }
 
-    fn propose(member: &mut Member<Applier>, operation: Operation) {
+    fn propose(member: &mut NodeCore<Applier>, operation: Operation) {
         let header = Some(RequestHeader { id: 1 });
         let request = InternalRaftRequest { operation: Some(operation), header };
         member.propose([Bytes::from(request.encode_to_vec())]).unwrap();
@@ -390,7 +378,7 @@ mod tests {
     }
 
     /// Returns the ticks in which a job has run, from 1 to `count`.
-    fn ticks_with_jobs(member: &mut Member<Applier>, count: u32) -> Vec<u32> {
+    fn ticks_with_jobs(member: &mut NodeCore<Applier>, count: u32) -> Vec<u32> {
         let has_job = |_: &u32| {
             member.tick();
             turns(member);

@@ -3,10 +3,11 @@
 mod watch_queues;
 
 use super::permits::Permits;
-use crate::config::Host;
+use crate::config::Resources;
+use crate::mutex::lock;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -69,9 +70,9 @@ pub(crate) struct Budgets {
 }
 
 impl Budgets {
-    /// Returns budgets that fit the host. They halve with its memory.
-    pub(crate) fn new(host: &Host) -> Self {
-        let divisor = FULL_MEMORY_BYTES.div_ceil(host.memory_bytes.unwrap_or(u64::MAX).max(1));
+    /// Returns budgets that fit the machine. They halve with its memory.
+    pub(crate) fn new(resources: &Resources) -> Self {
+        let divisor = FULL_MEMORY_BYTES.div_ceil(resources.memory_bytes.unwrap_or(u64::MAX).max(1));
         let divisor =
             u32::try_from(divisor).unwrap_or(u32::MAX).min(DIVISOR_MAX).next_power_of_two();
         Self {
@@ -88,7 +89,7 @@ impl Budgets {
             cold_reads: Permits::new(16),
             lock_waits: Permits::new(1),
             hashes: Permits::new(1),
-            passwords: Permits::new((host.processors / 2).max(1)),
+            passwords: Permits::new((resources.processors / 2).max(1)),
             conversions: Permits::new(1),
             range_refused: Mutex::default(),
         }
@@ -96,12 +97,12 @@ impl Budgets {
 
     /// Records that a range was refused for lack of memory.
     pub(crate) fn note_refused_range(&self) {
-        *self.range_refused.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *lock(&self.range_refused) = Some(Instant::now());
     }
 
     /// Returns whether long responses lack memory, or will soon.
     pub(crate) fn lack_room_for_responses(&self) -> bool {
-        let refused = *self.range_refused.lock().unwrap_or_else(PoisonError::into_inner);
+        let refused = *lock(&self.range_refused);
         refused.is_some_and(|at| at.elapsed() < REFUSAL_TIME)
             || [&self.range_mib, &self.ranges_in_parts]
                 .iter()
@@ -193,7 +194,7 @@ mod tests {
     use super::*;
 
     fn with_memory(mib: Option<u64>) -> Budgets {
-        Budgets::new(&Host { processors: 2, memory_bytes: mib.map(|mib| mib << 20) })
+        Budgets::new(&Resources { processors: 2, memory_bytes: mib.map(|mib| mib << 20) })
     }
 
     #[test]

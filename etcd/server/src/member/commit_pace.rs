@@ -84,9 +84,11 @@ mod tests {
         // A write comes in each tenth of a second, up to `last`.
         let due_tenth = |last: u32| {
             (0..1000).find(|&tenth| {
-                let mut waits = CommitWaits::default();
-                waits.since_first = tenth * Duration::from_millis(100);
-                waits.since_last = tenth.saturating_sub(last) * Duration::from_millis(100);
+                let waits = CommitWaits {
+                    since_first: tenth * Duration::from_millis(100),
+                    since_last: tenth.saturating_sub(last) * Duration::from_millis(100),
+                    ..CommitWaits::default()
+                };
                 CommitPace::default().delay(waits, (1, 250)).is_zero()
             })
         };

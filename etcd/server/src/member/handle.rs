@@ -1,18 +1,19 @@
 //! A running member with its settings and budgets.
 
+use super::applier::Applier;
 use super::budget::Budgets;
 use super::health::{Health, Sickness};
+use super::node::message_bytes_max;
 use super::release::ReleaseChoice;
-use super::server::{Server, message_bytes_max};
-use super::v2::Times;
-use crate::config::{Host, ServiceConfig};
+use super::v2::V2StatsTimes;
+use crate::config::{Resources, ServiceConfig};
 use crate::error::Error;
 use crate::metrics::Counters;
 use crate::state::auth::ROOT;
 use crate::state::{Cluster, ClusterVersion, State, User};
 use crate::world::{OsWorld, World};
 use raftwire::MemberId;
-use raftwire_consensus::{Role, Status};
+use raftwire_consensus::{Node, Role, Status};
 use raftwire_mvcc::messages::ResponseHeader;
 use raftwire_mvcc::{HashKv, Store};
 use serde_json::{Value, json};
@@ -28,7 +29,7 @@ const SHORT_LOCK: Duration = Duration::from_millis(10);
 /// What the services, the peers and the tasks of one member share.
 #[derive(Debug)]
 pub(crate) struct Member {
-    pub(crate) server: Server,
+    pub(crate) node: Node<Applier>,
     pub(crate) world: Arc<dyn World>,
     pub(crate) id: MemberId,
     pub(crate) cluster_id: u64,
@@ -51,23 +52,23 @@ pub(crate) struct Member {
     pub(crate) is_verified: bool,
     /// The token with which this member asks for a copy.
     pub(crate) copy_token: watch::Sender<Option<String>>,
-    pub(crate) times: Times,
+    pub(crate) times: V2StatsTimes,
     /// Whether this member has read the times of leases for checkpoints that it has not applied yet.
     pub(crate) is_checkpointing: watch::Sender<bool>,
 }
 
 impl Member {
-    pub(crate) fn new(server: Server, config: ServiceConfig, host: &Host) -> Self {
-        let node = server.node.config();
+    pub(crate) fn new(node: Node<Applier>, config: ServiceConfig, resources: &Resources) -> Self {
+        let settings = node.config();
         let chosen = config.versions.minor().map(ClusterVersion::of_minor);
         Self {
-            release: ReleaseChoice::new(chosen, config.enable_v2, node),
-            id: node.id,
-            cluster_id: node.cluster.0,
-            timeout: node.request_timeout,
-            message_bytes_max: message_bytes_max(node),
+            release: ReleaseChoice::new(chosen, config.enable_v2, settings),
+            id: settings.id,
+            cluster_id: settings.cluster.0,
+            timeout: settings.request_timeout,
+            message_bytes_max: message_bytes_max(settings),
             config,
-            budgets: Budgets::new(host),
+            budgets: Budgets::new(resources),
             leaderless: Notify::new(),
             health: Health::default(),
             counters: Counters::new(),
@@ -75,19 +76,19 @@ impl Member {
             is_suspect: false,
             is_verified: false,
             copy_token: watch::Sender::new(None),
-            times: Times::new(),
+            times: V2StatsTimes::new(),
             is_checkpointing: watch::Sender::new(false),
             world: Arc::new(OsWorld::default()),
-            server,
+            node,
         }
     }
 
     pub(crate) fn store(&self) -> &Store {
-        self.server.node.machine().store()
+        self.node.machine().store()
     }
 
     pub(crate) fn state(&self) -> &State {
-        self.server.state()
+        &self.node.machine().state
     }
 
     pub(crate) fn cluster(&self) -> Arc<Cluster> {
@@ -95,7 +96,7 @@ impl Member {
     }
 
     pub(crate) fn status(&self) -> Status {
-        self.server.node.status()
+        self.node.status()
     }
 
     /// Returns the status for operators.
@@ -109,7 +110,7 @@ impl Member {
     /// Returns whether the log of this leader hangs, and the others can elect a new one. Raft cannot notice that.
     pub(super) fn is_replaced(&self) -> bool {
         self.sickness() == Some(Sickness::HungLog)
-            && self.server.node.with_status(|it| it.role == Role::Leader && it.voters.len() > 2)
+            && self.node.with_status(|it| it.role == Role::Leader && it.voters.len() > 2)
     }
 
     pub(crate) fn sickness(&self) -> Option<Sickness> {
@@ -118,13 +119,13 @@ impl Member {
 
     /// Returns whether raft's thread has missed three ticks. As in etcd, its status is then not trusted.
     pub(crate) fn misses_ticks(&self) -> bool {
-        self.server.node.since_tick() > self.server.node.config().tick.saturating_mul(3)
+        self.node.since_tick() > self.node.config().tick.saturating_mul(3)
     }
 
     /// Returns the header of a response.
     pub(crate) fn header(&self, revision: i64) -> Option<ResponseHeader> {
         let (cluster_id, member_id) = (self.cluster_id, self.id.0);
-        let raft_term = self.server.node.with_status(|status| status.term);
+        let raft_term = self.node.with_status(|status| status.term);
         Some(ResponseHeader { cluster_id, member_id, revision, raft_term })
     }
 
@@ -140,7 +141,7 @@ impl Member {
 
     /// Waits until this member has all writes that were acknowledged before the call.
     pub(crate) async fn read(&self) -> Result<(), Error> {
-        let read = self.outlast_stall(|| async { Ok(self.server.node.read().await?) }).await;
+        let read = self.outlast_stall(|| async { Ok(self.node.read().await?) }).await;
         read.inspect_err(|_| match self.status().leader {
             Some(_) => self.counters.slow_reads.inc(),
             None => self.counters.failed_reads.inc(),
@@ -150,11 +151,9 @@ impl Member {
     /// Like [`read`](Self::read), but needs neither a disk nor a leader. It is for calls that etcd answers from memory.
     pub(crate) async fn read_unless_stalled(&self) -> Result<(), Error> {
         let mut read = pin!(self.read());
-        while self.server.node.expects_leader()
-            && !self.misses_ticks()
-            && !self.health.condition().hangs()
+        while self.node.expects_leader() && !self.misses_ticks() && !self.health.condition().hangs()
         {
-            if let Ok(read) = timeout(self.server.node.config().tick, &mut read).await {
+            if let Ok(read) = timeout(self.node.config().tick, &mut read).await {
                 return read;
             }
         }
@@ -190,11 +189,11 @@ impl Member {
     ///
     /// A period of whole seconds ends at the nearest whole second since the start, so that tasks share a wake-up.
     pub(crate) async fn pause(&self, period: Duration) {
-        sleep(shared_pause(self.server.node.machine().now(), period)).await;
+        sleep(shared_pause(self.node.machine().now(), period)).await;
     }
 
     pub(crate) fn check_not_learner(&self) -> Result<(), Error> {
-        if self.server.node.with_status(Status::is_learner) { Err(Error::Learner) } else { Ok(()) }
+        if self.node.with_status(Status::is_learner) { Err(Error::Learner) } else { Ok(()) }
     }
 
     /// Fails if this member has started with a damaged file. Its users, leases and members may then be wrong too.

@@ -11,7 +11,7 @@ use raftwire_consensus::{Role, Status};
 /// So a member that has missed three ticks waits until it trusts its quorum, which may take a whole request timeout.
 /// The only voter does not wait, because nobody can replace it.
 pub(crate) async fn led_term(member: &Member) -> Result<u64, Error> {
-    let term = member.server.node.with_status(led).ok_or(Error::NotLeader)?;
+    let term = member.node.with_status(led).ok_or(Error::NotLeader)?;
     if member.misses_ticks() && !is_trusted(member, term) {
         ask_quorum(member, term).await?;
     }
@@ -20,7 +20,7 @@ pub(crate) async fn led_term(member: &Member) -> Result<u64, Error> {
 
 /// Returns whether the leader of `term` may answer from its memory, because no other member can have replaced it.
 pub(crate) fn is_trusted(member: &Member, term: u64) -> bool {
-    let node = &member.server.node;
+    let node = &member.node;
     // The only voter needs no heartbeats for that, so its log may hang.
     let is_alone = |it: &Status| it.voters == [member.id.0] && it.voters_outgoing.is_empty();
     node.is_trusted(term) || node.with_status(|it| led(it) == Some(term) && is_alone(it))
@@ -30,7 +30,7 @@ pub(crate) fn is_trusted(member: &Member, term: u64) -> bool {
 pub(crate) async fn ask_quorum(member: &Member, term: u64) -> Result<(), Error> {
     tokio::select! {
         biased;
-        () = member.server.node.until_trusted(term) => Ok(()),
+        () = member.node.until_trusted(term) => Ok(()),
         // The read sends heartbeats at once. It fails when the term ends or when its timeout passes.
         confirmed = confirm_term(member, term) => confirmed,
     }
@@ -39,7 +39,7 @@ pub(crate) async fn ask_quorum(member: &Member, term: u64) -> Result<(), Error> 
 /// Asks a quorum whether this member still leads in `term`, and waits for all committed entries.
 pub(crate) async fn confirm_term(member: &Member, term: u64) -> Result<(), Error> {
     member.read().await?;
-    let is_same = member.server.node.with_status(led) == Some(term);
+    let is_same = member.node.with_status(led) == Some(term);
     is_same.then_some(()).ok_or(Error::NotLeader)
 }
 
@@ -52,7 +52,7 @@ pub(crate) fn led(status: &Status) -> Option<u64> {
 ///
 /// A write that is bound to this term needs no confirmation, because it is dropped in any other term.
 pub(crate) fn unconfirmed_term(member: &Member) -> Option<u64> {
-    member.server.node.with_status(led)
+    member.node.with_status(led)
 }
 
 /// Returns whether the member believes that it leads.
@@ -62,5 +62,5 @@ pub(crate) fn leads(member: &Member) -> bool {
 
 /// Returns whether the member knows a leader. A follower whose disk hangs keeps its leader, and forwards renewals to it.
 pub(crate) fn has_leader(member: &Member) -> bool {
-    member.server.node.with_status(|status| status.leader.is_some()) && !member.is_replaced()
+    member.node.with_status(|status| status.leader.is_some()) && !member.is_replaced()
 }

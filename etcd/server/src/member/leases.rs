@@ -3,7 +3,7 @@
 use super::handle::Member;
 use super::leadership::{ask_quorum, is_trusted, led};
 use super::propose::decide;
-use super::unapplied::Fate;
+use super::unapplied::Forecast;
 use crate::error::Error;
 use crate::messages::{
     LeaseCheckpoint, LeaseCheckpointRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
@@ -44,9 +44,9 @@ pub(crate) fn extension(config: &NodeConfig) -> Duration {
 pub(crate) async fn renew(member: &Member, ids: &[i64]) -> Result<Vec<i64>, Error> {
     // The leases in a damaged file may be wrong. `NotLeader` makes the caller ask a healthy leader.
     member.check_trusted().map_err(|_| Error::NotLeader)?;
-    let node = &member.server.node;
+    let node = &member.node;
     let term = node.with_status(led).ok_or(Error::NotLeader)?;
-    if ids.iter().any(|id| node.machine().unapplied.fate(term, *id) != Fate::Unchanged) {
+    if ids.iter().any(|id| node.machine().unapplied.forecast(term, *id) != Forecast::Unchanged) {
         // A committed entry is usually applied within a moment. A long wait would delay all later leases of the stream.
         let _ = timeout(node.config().tick, node.read_locally()).await;
     }
@@ -75,7 +75,7 @@ pub(super) async fn renew_during(
     ids: &[i64],
     wait: impl Future<Output = Result<(), Error>>,
 ) -> Result<Vec<i64>, Error> {
-    let (mut wait, tick) = (pin!(wait), member.server.node.config().tick);
+    let (mut wait, tick) = (pin!(wait), member.node.config().tick);
     loop {
         let has_ended = timeout(tick, &mut wait).await.ok().transpose()?.is_some();
         let ttls = renew_in_memory(member, term, ids)?;
@@ -89,16 +89,16 @@ pub(super) async fn renew_during(
 ///
 /// A lease whose revocation is in the log but may still fail is renewed, as in etcd.
 pub(crate) fn renew_in_memory(member: &Member, term: u64, ids: &[i64]) -> Result<Vec<i64>, Error> {
-    let node = &member.server.node;
+    let node = &member.node;
     let is_certain =
         |index| index <= node.with_status(|it| it.commit) && !member.state().may_refuse();
     let renew = |&id: &i64| {
-        let fate = node.machine().unapplied.fate(term, id);
-        match (member.store().renew_lease(term, id, || node.machine().now()), fate) {
+        let forecast = node.machine().unapplied.forecast(term, id);
+        match (member.store().renew_lease(term, id, || node.machine().now()), forecast) {
             (Err(StoreError::NotPrimary), _) => Err(Error::NotLeader),
-            (_, Fate::Revoked(index)) if is_certain(index) => Ok(0),
+            (_, Forecast::Revoked(index)) if is_certain(index) => Ok(0),
             (Ok(ttl), _) => Ok(ttl),
-            (Err(StoreError::LeaseNotFound), Fate::Unchanged) => Ok(0),
+            (Err(StoreError::LeaseNotFound), Forecast::Unchanged) => Ok(0),
             (Err(StoreError::LeaseNotFound | StoreError::LeaseExpired), _) => Ok(ASK_AGAIN),
             (Err(error), _) => Err(error.into()),
         }
@@ -147,7 +147,7 @@ pub(crate) async fn remove_checkpoints(
 ///
 /// It fails for the times of another term, which lack the renewals at the leaders in between.
 pub(crate) fn time(member: &Member, term: u64, id: i64) -> Result<Option<(i64, Duration)>, Error> {
-    match member.store().lease_time(term, id, || member.server.node.machine().now()) {
+    match member.store().lease_time(term, id, || member.node.machine().now()) {
         Ok(time) => Ok(Some(time)),
         Err(StoreError::LeaseNotFound) => Ok(None),
         Err(_) => Err(Error::NotLeader),
@@ -159,13 +159,13 @@ pub(crate) async fn time_to_live(
     member: &Member,
     request: LeaseTimeToLiveRequest,
 ) -> Result<Option<LeaseTimeToLiveResponse>, Error> {
-    let (node, id) = (&member.server.node, request.id);
+    let (node, id) = (&member.node, request.id);
     let term = node.with_status(led).ok_or(Error::NotLeader)?;
     if !is_trusted(member, term) {
         ask_quorum(member, term).await?;
     }
     // A follower may have answered a write that this member has not applied yet.
-    if request.keys || node.machine().unapplied.fate(term, id) != Fate::Unchanged {
+    if request.keys || node.machine().unapplied.forecast(term, id) != Forecast::Unchanged {
         node.read_locally().await?;
     }
     let mut keys = Vec::new();

@@ -18,7 +18,7 @@ pub(crate) async fn check_promotion(member: &Member, id: MemberId) -> Result<(),
     if !status.learners.contains(&id.0) {
         return Err(Error::MemberNotFound);
     }
-    let node = &member.server.node;
+    let node = &member.node;
     let is_ready = || node.with_status(|status| status.ready_learners.contains(&id.0));
     if !is_ready() {
         // The status may lack the last answer of the learner until the next heartbeat.
@@ -35,12 +35,12 @@ pub(crate) async fn change(member: &Member, change: MemberChange) -> Result<(), 
     {
         return Err(Error::MemberNotFound);
     }
-    let node = &member.server.node;
+    let node = &member.node;
     let term = node.with_status(|status| status.term);
     let moves_quorum =
         !matches!(change, MemberChange::AddLearner { .. } | MemberChange::Update { .. });
     let repeat = Some(Repeat { budget: &member.budgets.repeated_bytes, bytes: 0 });
-    let changed = with_leader(&member.server, deadline_in(member.timeout), repeat, || async {
+    let changed = with_leader(node, deadline_in(member.timeout), repeat, || async {
         // The caller's check of the quorum has counted the old leader, which may be dead now.
         if moves_quorum && node.with_status(|status| status.term) != term {
             return Err(ProposeError::Timeout);

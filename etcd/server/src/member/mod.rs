@@ -6,11 +6,11 @@
 //! unapplied    the grants and revocations in a leader's log
 //! applier      connects the state to consensus
 //! patch        remembers which patch release of etcd the state follows
-//! server       Server: the node with that state
+//! node         starts the node with that state
 //! budget       the memory that requests may take
 //! permits      the threads for work that waits for the disk
 //! health       whether the disk is slow or hangs, or the data is damaged
-//! handle       Member: the server with its settings and budgets
+//! handle       Member: the node with its settings and budgets
 //! propose      passes requests to the log
 //! alarms       raises alarms, and checks the quota
 //! leadership   whether this member leads
@@ -30,12 +30,12 @@ pub(crate) mod health;
 pub(crate) mod leadership;
 pub(crate) mod leases;
 pub(crate) mod membership;
+mod node;
 pub(crate) mod patch;
 mod permits;
 mod propose;
 pub(crate) mod quorum;
 mod release;
-mod server;
 mod storm;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -46,7 +46,8 @@ pub use applier::Applier;
 pub(crate) use budget::{Permit, Share};
 pub(crate) use commit_pace::COMMIT_GAP;
 pub(crate) use handle::Member;
+pub use node::start_node;
+pub(crate) use node::{open_core, start_node_with};
 pub(crate) use permits::run_blocking;
-pub(crate) use propose::{OnLoss, decide, propose, propose_with};
+pub(crate) use propose::{OnLoss, decide, propose, propose_with, submit};
 pub(crate) use release::ReleaseChoice;
-pub use server::Server;

@@ -8,14 +8,16 @@
 //! | with a leader that has just fallen silent | if it fits into a small budget | a paused leader of etcd passes it on when it wakes up. But a burst may have caused the election |
 //! | in any other way | never | this member may have been cut off, and not have heard its client leave. A repeat could undo a newer write |
 
+use super::applier::Applier;
 use super::budget::{Allowance, Permit};
 use super::handle::Member;
-use super::server::Server;
 use crate::error::Error;
-use crate::state::{Outcome, Proposal, Success, User};
-use raftwire_consensus::{Loss, ProposeError, Status};
+use crate::mutex::lock;
+use crate::state::{Outcome, Proposal, Reply, User};
+use bytes::BytesMut;
+use raftwire_consensus::{Loss, Node, ProposeError, ProposeOptions, Status};
 use std::pin::pin;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -68,7 +70,7 @@ pub(crate) fn propose(
     member: &Member,
     user: Option<&User>,
     request: impl Into<Proposal>,
-) -> impl Future<Output = Result<(u64, Success), Error>> {
+) -> impl Future<Output = Result<(u64, Reply), Error>> {
     propose_with(member, user, request.into(), OnLoss::Repeat)
 }
 
@@ -78,34 +80,54 @@ pub(crate) async fn propose_with(
     user: Option<&User>,
     proposal: Proposal,
     on_loss: OnLoss,
-) -> Result<(u64, Success), Error> {
-    let server = &member.server;
-    let term = server.node.with_status(|status| status.term);
+) -> Result<(u64, Reply), Error> {
+    let node = &member.node;
+    let term = node.with_status(|status| status.term);
     let applied = match proposal.encoded_len() {
         bytes @ ..LARGE_BYTES => {
             let repeat = Repeat::of(on_loss, &member.budgets.repeated_bytes, bytes);
-            let submit = || attempt(server, user, proposal.clone(), on_loss);
-            with_leader(server, deadline_in(member.timeout), repeat, submit).await
+            let try_once = || attempt(node, user, proposal.clone(), on_loss);
+            with_leader(node, deadline_in(member.timeout), repeat, try_once).await
         }
         bytes => submit_large(member, user.cloned(), proposal, bytes, on_loss).await,
     };
     let (index, outcome) =
-        applied.map_err(|error| server.node.with_status(|now| explain(error, term, now)))?;
+        applied.map_err(|error| node.with_status(|now| explain(error, term, now)))?;
     Ok((index, outcome?))
+}
+
+/// Passes a request to the node, and waits until it is applied.
+///
+/// Its entry may name a user. With a `term`, it enters the log in that term or never.
+/// Returns the index of the entry, and its result.
+pub(crate) async fn submit(
+    node: &Node<Applier>,
+    user: Option<&User>,
+    proposal: Proposal,
+    term: Option<u64>,
+) -> Result<(u64, Outcome), ProposeError> {
+    // An operator must be able to change alarms and users while the log is overloaded.
+    let (bytes, is_urgent) = (proposal.encoded_len(), matches!(proposal, Proposal::Control(_)));
+    // `encode` takes the request, so that its memory is free during the wait.
+    let encode = move |id, out: &mut BytesMut| proposal.encode_entry(id, user, out);
+    let (index, outcome) =
+        node.propose_with(ProposeOptions { is_urgent, term }, bytes, encode).await?;
+    node.answered(index);
+    Ok((index, outcome))
 }
 
 /// Submits a request once.
 ///
 /// With [`OnLoss::Fail`], a request that still waits in this member when its leader is replaced times out too.
 async fn attempt(
-    server: &Server,
+    node: &Node<Applier>,
     user: Option<&User>,
     proposal: Proposal,
     on_loss: OnLoss,
 ) -> Result<(u64, Outcome), ProposeError> {
-    let term = (on_loss == OnLoss::Fail).then(|| server.node.with_status(|status| status.term));
-    let is_over = |term| server.node.with_status(|now| has_new_leader(now, term));
-    match server.submit(user, proposal, term).await {
+    let term = (on_loss == OnLoss::Fail).then(|| node.with_status(|status| status.term));
+    let is_over = |term| node.with_status(|now| has_new_leader(now, term));
+    match submit(node, user, proposal, term).await {
         Err(ProposeError::Dropped) if term.is_some_and(is_over) => Err(ProposeError::Timeout),
         applied => applied,
     }
@@ -121,7 +143,7 @@ pub(crate) async fn decide(
     user: Option<&User>,
     request: impl Into<Proposal>,
 ) -> Result<(), Error> {
-    match member.in_time(member.server.submit(user, request.into(), Some(term))).await? {
+    match member.in_time(submit(&member.node, user, request.into(), Some(term))).await? {
         Err(ProposeError::Dropped | ProposeError::Lost(_)) => Err(Error::NotLeader),
         applied => Ok(applied?.1.map(drop)?),
     }
@@ -150,32 +172,32 @@ async fn submit_large(
     on_loss: OnLoss,
 ) -> Result<(u64, Outcome), ProposeError> {
     // Refuse an oversized request at once. Without a leader, it would otherwise wait until its deadline.
-    let limit = member.server.node.config().request_bytes_max;
+    let limit = member.node.config().request_bytes_max;
     if bytes > limit {
         return Err(ProposeError::TooLarge { bytes, limit });
     }
-    let (server, room) = (member.server.clone(), member.budgets.large_bytes.clone());
+    let (node, room) = (member.node.clone(), member.budgets.large_bytes.clone());
     let (repeats, timeout) = (member.budgets.repeated_bytes.clone(), member.timeout);
     // A new task waits for the budget, for the same reason as in `Permits::run`.
     let mut task = JoinSet::new();
     task.spawn(async move {
-        let applied_index = || server.node.with_status(|status| status.applied);
-        let has_leader = || server.node.with_status(|status| status.leader.is_some());
+        let applied_index = || node.with_status(|status| status.applied);
+        let has_leader = || node.with_status(|status| status.leader.is_some());
         let waited = wait_in_line(room.take(bytes), timeout, applied_index).await;
         let (permit, deadline) =
             waited.map_err(|error| if has_leader() { error } else { ProposeError::Dropped })?;
-        let term = server.node.with_status(|status| status.term);
+        let term = node.with_status(|status| status.term);
         let permit = Mutex::new(permit);
         // A request may be lost with its link or its leader. Free its budget then, so that other requests need not wait for its timeout.
-        let release = || *permit.lock().unwrap_or_else(PoisonError::into_inner) = None;
-        let submit = || async {
+        let release = || *lock(&permit) = None;
+        let try_once = || async {
             // Without a leader, do not submit the request. Little time may be left after the wait for the permit.
             // If raft refused the request only after the deadline, the client would get a timeout and not retry.
             if !has_leader() {
                 return Err(ProposeError::Dropped);
             }
-            let broken_link = server.node.broken_link();
-            let mut applied = pin!(attempt(&server, user.as_ref(), proposal.clone(), on_loss));
+            let broken_link = node.broken_link();
+            let mut applied = pin!(attempt(&node, user.as_ref(), proposal.clone(), on_loss));
             tokio::select! {
                 biased;
                 applied = &mut applied => return applied,
@@ -184,10 +206,10 @@ async fn submit_large(
             applied.await
         };
         let repeat = Repeat::of(on_loss, &repeats, bytes);
-        let mut applied = pin!(with_leader(&server, deadline, repeat, submit));
+        let mut applied = pin!(with_leader(&node, deadline, repeat, try_once));
         tokio::select! {
             applied = &mut applied => return applied,
-            () = server.node.wait_for(|status| status.term != term) => release(),
+            () = node.wait_for(|status| status.term != term) => release(),
         }
         applied.await
     });
@@ -228,7 +250,7 @@ pub(super) fn deadline_in(timeout: Duration) -> Instant {
 /// Raft drops it during an election or a handover. A lost request times out at once, unless `repeat` admits it.
 /// At the deadline, the error is [`ProposeError::Dropped`] only if no attempt can still take effect.
 pub(super) async fn with_leader<T, F>(
-    server: &Server,
+    node: &Node<Applier>,
     deadline: Instant,
     repeat: Option<Repeat<'_>>,
     propose: impl Fn() -> F,
@@ -249,23 +271,23 @@ where
             answer => return answer,
         }
         // A loss is reported only when the next leader is ready. So the first retry needs no pause.
-        let found = find_leader(server, !std::mem::take(&mut is_first));
+        let found = find_leader(node, !std::mem::take(&mut is_first));
         timeout_at(deadline, found).await.map_err(|_| ProposeError::Dropped)?;
     }
 }
 
 /// Waits until this member knows a leader to which it can send a proposal.
-async fn find_leader(server: &Server, pauses: bool) {
+async fn find_leader(node: &Node<Applier>, pauses: bool) {
     if pauses {
         sleep(RETRY_PAUSE).await;
     }
-    let may_be_cut_off = !server.node.expects_leader();
-    server.node.wait_for(|status| status.leader.is_some()).await;
+    let may_be_cut_off = !node.expects_leader();
+    node.wait_for(|status| status.leader.is_some()).await;
     if may_be_cut_off {
         // After a cut, the stream from the leader may work before the stream to it. Raft retries a lost read, but not a
         // lost proposal. So probe the link with a read, and propose even if that times out.
-        let end = Instant::now() + server.node.config().election_timeout();
-        let _ = timeout_at(end, server.node.read()).await;
+        let end = Instant::now() + node.config().election_timeout();
+        let _ = timeout_at(end, node.read()).await;
     }
 }
 

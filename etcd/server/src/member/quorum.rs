@@ -27,7 +27,7 @@ fn voters(member: &Member, except: Option<MemberId>) -> Voters {
         if voter.is_learner || Some(id) == except {
             continue;
         }
-        let connected = member.server.node.connected_for(id);
+        let connected = member.node.connected_for(id);
         voters.all += 1;
         voters.started += usize::from(!voter.name.is_empty());
         voters.connected +=
@@ -62,7 +62,7 @@ pub(crate) fn check_removal(member: &Member, id: MemberId) -> Result<(), Error> 
         return Err(Error::NotEnoughStarted);
     }
     // A member that is down may always go.
-    let is_down = id != status.id && member.server.node.connected_for(id).is_none();
+    let is_down = id != status.id && member.node.connected_for(id).is_none();
     if voters.connected < quorum && !is_down { Err(Error::Unhealthy) } else { Ok(()) }
 }
 

@@ -14,12 +14,12 @@ const TIME_MAX: Duration = Duration::from_secs(5);
 const BREAK: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
-pub(super) struct Storm {
+pub(super) struct RevocationStorm {
     surplus: u64,
     began: Option<Duration>,
 }
 
-impl Storm {
+impl RevocationStorm {
     /// Counts applied entries. `revocations` of them have revoked a lease.
     pub(super) fn add(&mut self, now: Duration, entries: u64, revocations: u64) {
         self.surplus = (self.surplus + 2 * revocations).saturating_sub(entries);
@@ -41,7 +41,7 @@ mod tests {
     #[test]
     fn only_a_majority_of_revocations_counts_and_never_without_a_break() {
         let calm_seconds = |revocations| {
-            let mut storm = Storm::default();
+            let mut storm = RevocationStorm::default();
             let is_calm = |second: &u64| {
                 let now = Duration::from_secs(*second);
                 storm.add(now, 10_000, revocations);

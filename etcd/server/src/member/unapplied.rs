@@ -2,10 +2,11 @@
 //!
 //! A faster follower may already have applied them and answered the client. With this list, a renewal need not wait for other entries.
 
+use crate::mutex::lock;
 use crate::state::entry::LeaseEffect;
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 #[derive(Debug, Default)]
 pub(super) struct Unapplied {
@@ -34,7 +35,7 @@ struct Indexes {
 
 /// What the entries that are not applied yet will do to a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum Forecast {
     Unchanged,
     /// An entry grants the lease, unless the lease already exists.
     Granted,
@@ -51,7 +52,7 @@ impl Unapplied {
 
     /// Notes an entry that the leader of `term` appends.
     pub(super) fn add(&self, term: u64, index: u64, effect: LeaseEffect) {
-        let entries = &mut *self.entries();
+        let entries = &mut *lock(&self.entries);
         if entries.term != term {
             *entries = Entries { term, ..Entries::default() };
         }
@@ -66,21 +67,17 @@ impl Unapplied {
     }
 
     /// Call this before reading the store. Then each entry is either covered by this answer, or already applied to the store.
-    pub(super) fn fate(&self, term: u64, id: i64) -> Fate {
-        let entries = self.entries();
+    pub(super) fn forecast(&self, term: u64, id: i64) -> Forecast {
+        let entries = lock(&self.entries);
         let applied = self.applied.load(Ordering::Acquire);
         let indexes = entries.by_lease.get(&id).filter(|_| entries.term == term);
         let Indexes { grant, revocation } = indexes.copied().unwrap_or_default();
         match (grant > applied, revocation > applied) {
-            (false, false) => Fate::Unchanged,
-            (true, false) => Fate::Granted,
-            (false, true) if entries.rules <= applied => Fate::Revoked(revocation),
-            (_, true) => Fate::Open,
+            (false, false) => Forecast::Unchanged,
+            (true, false) => Forecast::Granted,
+            (false, true) if entries.rules <= applied => Forecast::Revoked(revocation),
+            (_, true) => Forecast::Open,
         }
-    }
-
-    fn entries(&self) -> MutexGuard<'_, Entries> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -106,18 +103,22 @@ mod tests {
         for (index, effect) in (1..).zip([Revocation(7), Grant(7), Rules, Revocation(8)]) {
             unapplied.add(5, index, effect);
         }
-        assert_eq!(unapplied.fate(6, 7), Fate::Unchanged, "those entries may have been replaced");
+        assert_eq!(
+            unapplied.forecast(6, 7),
+            Forecast::Unchanged,
+            "those entries may have been replaced"
+        );
         for (applied, expected) in [
-            (0, [Fate::Open, Fate::Open]),
-            (1, [Fate::Granted, Fate::Open]),
-            (3, [Fate::Unchanged, Fate::Revoked(4)]),
-            (4, [Fate::Unchanged; 2]),
+            (0, [Forecast::Open, Forecast::Open]),
+            (1, [Forecast::Granted, Forecast::Open]),
+            (3, [Forecast::Unchanged, Forecast::Revoked(4)]),
+            (4, [Forecast::Unchanged; 2]),
         ] {
             unapplied.set_applied(applied);
-            assert_eq!([7, 8].map(|id| unapplied.fate(5, id)), expected);
+            assert_eq!([7, 8].map(|id| unapplied.forecast(5, id)), expected);
         }
         unapplied.add(5, 5, Grant(9));
-        let entries = unapplied.entries();
+        let entries = lock(&unapplied.entries);
         assert_eq!((entries.by_lease.len(), entries.order.len()), (1, 1));
     }
 }

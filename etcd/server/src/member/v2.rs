@@ -1,28 +1,29 @@
 //! Whether the cluster may have the v2 API, and the times that this API needs.
 
 use super::handle::Member;
+use crate::mutex::lock;
 use crate::state::ClusterVersion;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::SystemTime;
 
 /// The times in `/v2/stats/self`.
 #[derive(Debug)]
-pub(crate) struct Times {
+pub(crate) struct V2StatsTimes {
     pub(crate) started: SystemTime,
     leader_since: Mutex<SystemTime>,
 }
 
-impl Times {
+impl V2StatsTimes {
     pub(super) fn new() -> Self {
         Self { started: now(), leader_since: Mutex::new(now()) }
     }
 
     pub(crate) fn note_new_leader(&self) {
-        *self.leader_since.lock().unwrap_or_else(PoisonError::into_inner) = now();
+        *lock(&self.leader_since) = now();
     }
 
     pub(crate) fn leader_since(&self) -> SystemTime {
-        *self.leader_since.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.leader_since)
     }
 }
 

@@ -1,7 +1,8 @@
 //! Measures compactions. Only their steps lock the store, so each step is a pause.
 
+use crate::mutex::lock;
 use prometheus::{Histogram, HistogramOpts, Registry};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -41,7 +42,7 @@ impl CompactionTimes {
     pub(crate) fn add_step(&self, begin: Instant, is_last: bool) {
         let (took, ms) = (begin.elapsed(), |time: Duration| time.as_secs_f64() * 1e3);
         self.step.observe(ms(took));
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = lock(&self.current);
         current.get_or_insert((begin, Duration::ZERO)).1 += took;
         if let Some((first, steps)) = current.take_if(|_| is_last) {
             self.all_steps.observe(ms(steps));

@@ -29,17 +29,10 @@ impl Counters {
     }
 
     pub(crate) fn register(&self, registry: &Registry) -> prometheus::Result<()> {
-        let Self {
-            events,
-            expired_leases,
-            healthy,
-            unhealthy,
-            slow_reads,
-            failed_reads,
-            v2_watches,
-        } = self;
-        [events, expired_leases, healthy, unhealthy, slow_reads, failed_reads, v2_watches]
-            .into_iter()
-            .try_for_each(|it| registry.register(Box::new(it.clone())))
+        let checks = [&self.healthy, &self.unhealthy];
+        let reads = [&self.slow_reads, &self.failed_reads];
+        let rest = [&self.events, &self.expired_leases, &self.v2_watches];
+        let mut all = checks.into_iter().chain(reads).chain(rest);
+        all.try_for_each(|it| registry.register(Box::new(it.clone())))
     }
 }

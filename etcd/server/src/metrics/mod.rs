@@ -23,10 +23,11 @@ pub(crate) use readings::{Readings, WatchLoad, text_of_stopped};
 pub(crate) use slow::SlowLog;
 
 use crate::config::values::observing::ObservingConfig;
+use crate::mutex::lock;
 use calls::MethodMetrics;
 use prometheus::{Registry, TextEncoder};
 use readings::Gauges;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// The metrics of one member.
 #[derive(Debug)]
@@ -59,7 +60,7 @@ impl Metrics {
 
     /// Returns the response to `GET /metrics`.
     pub(crate) fn text(&self, readings: &Readings) -> prometheus::Result<String> {
-        let gauges = self.gauges.lock().unwrap_or_else(PoisonError::into_inner);
+        let gauges = lock(&self.gauges);
         gauges.set(readings);
         TextEncoder::new().encode_to_string(&self.registry.gather())
     }

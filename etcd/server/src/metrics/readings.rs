@@ -150,30 +150,17 @@ impl Gauges {
             |name, help| register_int_counter_vec_with_registry!(name, help, &["action"], registry);
         let v2_reads = v2("etcd_debugging_store_reads_total", "Reads of v2")?;
         let v2_writes = v2("etcd_debugging_store_writes_total", "Writes of v2")?;
-        let mut all = Self {
-            sick,
-            alarms,
-            v2_reads,
-            v2_writes,
-            gauges: Vec::new(),
-            counters: Vec::new(),
-            labelled: Vec::new(),
-        };
+        let (mut gauges, mut counters, mut labelled) = (Vec::new(), Vec::new(), Vec::new());
         for &(name, help, _) in GAUGES {
-            all.gauges.push(register_int_gauge_with_registry!(name, help, registry)?);
+            gauges.push(register_int_gauge_with_registry!(name, help, registry)?);
         }
         for &(name, help, _) in COUNTERS {
-            all.counters.push(register_counter_with_registry!(name, help, registry)?);
+            counters.push(register_counter_with_registry!(name, help, registry)?);
         }
         for &(label, (name, help, _)) in LABELLED {
-            all.labelled.push(register_int_gauge_vec_with_registry!(
-                name,
-                help,
-                &[label],
-                registry
-            )?);
+            labelled.push(register_int_gauge_vec_with_registry!(name, help, &[label], registry)?);
         }
-        Ok(all)
+        Ok(Self { sick, alarms, v2_reads, v2_writes, gauges, counters, labelled })
     }
 
     pub(super) fn set(&self, readings: &Readings) {

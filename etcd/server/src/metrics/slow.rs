@@ -1,11 +1,12 @@
 //! Warns about slow requests. A warning has a key of the request, and never a value, a password or a token.
 
+use crate::mutex::lock;
 use bytes::Bytes;
 use prost::Message;
 use rustix::time::{ClockId, clock_gettime};
 use std::net::SocketAddr;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tracing::warn;
 
@@ -50,7 +51,7 @@ impl SlowLog {
 
     /// Returns how often something took too long.
     pub(crate) fn count(&self) -> u64 {
-        self.counts.lock().unwrap_or_else(PoisonError::into_inner).all
+        lock(&self.counts).all
     }
 
     /// Counts a time that is too long. If it may be logged, returns how many warnings were left out before it.
@@ -58,8 +59,7 @@ impl SlowLog {
         if took <= self.time_max() {
             return None;
         }
-        let (mut counts, now) =
-            (self.counts.lock().unwrap_or_else(PoisonError::into_inner), now(PERIOD));
+        let (mut counts, now) = (lock(&self.counts), now(PERIOD));
         counts.all += 1;
         if now >= counts.period_end {
             (counts.period_end, counts.lines_left) = (now + PERIOD, LINES_PER_PERIOD);

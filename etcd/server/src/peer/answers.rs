@@ -6,12 +6,14 @@ use super::protocol::{
     PROMOTABLE, PROMOTE, RENEW_MANY, REVISION, RUNNING_HASH, TIME_TO_LIVE, VERSION,
     VERSION_AND_PATCH, VITALS, in_time, malformed,
 };
+use super::starts::{LogAtStart, answer_members};
 use super::vitals::Vitals;
 use super::{LeaderClient, PeerClient, lease_answers, versions};
 use crate::auth::{Connection, Permission};
 use crate::error::Error;
 use crate::member::Member;
 use crate::messages::HashKvRequest;
+use crate::state::go_json;
 use prost::Message;
 use raftwire::MemberId;
 use raftwire::transport::{Driver, HttpHandler, HttpRequest, HttpResponse, ResponseFuture};
@@ -36,17 +38,19 @@ pub struct PeerHandler(Arc<OnceLock<io::Result<Attached>>>);
 struct Attached {
     member: Weak<Member>,
     copies: Arc<Copies>,
+    unapplied: Arc<LogAtStart>,
     thread: Driver,
 }
 
 impl PeerHandler {
     /// Lets `member` answer from now on. Only the first call counts.
-    pub(crate) fn attach(&self, member: &Arc<Member>) {
+    pub(crate) fn attach(&self, member: &Arc<Member>, unapplied: LogAtStart) {
         self.0.get_or_init(|| {
             let thread = Driver::start_named("peers", "peers").inspect_err(|error| {
                 error!(%error, "cannot start the thread that answers other members. Restart the member");
             })?;
-            Ok(Attached { member: Arc::downgrade(member), copies: Arc::default(), thread })
+            let (member, unapplied) = (Arc::downgrade(member), Arc::new(unapplied));
+            Ok(Attached { member, copies: Arc::default(), unapplied, thread })
         });
     }
 }
@@ -55,14 +59,16 @@ impl HttpHandler for PeerHandler {
     fn answer(&self, request: HttpRequest) -> ResponseFuture {
         // The task ends with this set, when the transport gives up.
         let mut task = JoinSet::new();
-        if let Some(Ok(Attached { member, copies, thread })) = self.0.get() {
-            let (member, copies) = (member.clone(), copies.clone());
-            let answer = async move { Some(answer(&member.upgrade()?, &copies, &request).await) };
+        if let Some(Ok(Attached { member, copies, unapplied, thread })) = self.0.get() {
+            let (member, copies, unapplied) = (member.clone(), copies.clone(), unapplied.clone());
+            let answer = async move {
+                Some(answer(&member.upgrade()?, &copies, &unapplied, &request).await)
+            };
             task.spawn_on(answer, thread.handle());
         }
         Box::pin(async move {
             let response = task.join_next().await.and_then(Result::ok).flatten();
-            response.unwrap_or_else(|| HttpResponse::error(503, "the member is starting"))
+            response.unwrap_or_else(starting)
         })
     }
 
@@ -73,7 +79,12 @@ impl HttpHandler for PeerHandler {
     }
 }
 
-async fn answer(member: &Arc<Member>, copies: &Copies, request: &HttpRequest) -> HttpResponse {
+async fn answer(
+    member: &Arc<Member>,
+    copies: &Copies,
+    unapplied: &LogAtStart,
+    request: &HttpRequest,
+) -> HttpResponse {
     let HttpRequest { head, body, .. } = request;
     let path = head.target.split('?').next().unwrap_or_default();
     let ids = (path.strip_prefix(PROMOTE), path.strip_prefix(RUNNING_HASH));
@@ -82,8 +93,10 @@ async fn answer(member: &Arc<Member>, copies: &Copies, request: &HttpRequest) ->
     }
     match (head.method.as_str(), path, ids) {
         ("GET", VERSION, _) => versions::answer(member, head.target == VERSION_AND_PATCH)
-            .map_or_else(|| HttpResponse::error(503, "the member is starting"), json_response),
-        ("GET", MEMBERS, _) => with_cluster(member, json_response(member.cluster().members_json())),
+            .map_or_else(starting, json_response),
+        ("GET", MEMBERS, _) => answer_members(member, unapplied)
+            .await
+            .map_or_else(starting, |list| with_cluster(member, json_response(list))),
         ("GET", DOWNGRADE, _) => with_cluster(member, answer_downgrade(member).await),
         ("GET", HASH, _) => answer_hash(member, head.headers.get(CLUSTER_ID), body).await,
         ("GET", _, (_, Some(revision))) => {
@@ -209,7 +222,7 @@ fn leader_client(member: &Arc<Member>) -> Arc<LeaderClient> {
 
 fn promotion_response(member: &Member, id: u64, result: Result<(), Error>) -> HttpResponse {
     match result {
-        Ok(()) => json_response(member.cluster().members_json()),
+        Ok(()) => json_response(go_json(&member.cluster().members_json()) + "\n"),
         Err(Error::MemberNotFound) => HttpResponse::error(404, "membership: ID not found"),
         Err(Error::NotLearner) => {
             HttpResponse::error(412, "membership: can only promote a learner member")
@@ -229,6 +242,10 @@ fn with_cluster(member: &Member, response: HttpResponse) -> HttpResponse {
 
 fn with_member(member: &Member, response: HttpResponse) -> HttpResponse {
     response.with(MEMBER_ID, &format!("{:x}", member.id.0))
+}
+
+fn starting() -> HttpResponse {
+    HttpResponse::error(503, "the member is starting")
 }
 
 fn wrong_method() -> HttpResponse {

@@ -2,6 +2,7 @@
 
 use super::protocol::{CLUSTER_ID, KEEP_ALIVE, PROMOTE, TIME_TO_LIVE};
 use crate::member::Member;
+use crate::mutex::lock;
 use crate::world::World;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
@@ -14,7 +15,7 @@ use raftwire::transport::{
     BoxSocket, Dialer, PeerUrl, Proxies, Purpose, SocketOptions, TcpDial, Via,
 };
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tracing::{debug, warn};
@@ -23,7 +24,7 @@ use tracing::{debug, warn};
 const RESPONSE_BYTES_MAX: usize = 100 << 20;
 /// How long connecting may take. After that, another address of the member is tried.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
-/// How long the other host may acknowledge nothing. After that, a new connection gets the request.
+/// How long the peer's machine may acknowledge nothing. After that, a new connection gets the request.
 ///
 /// A partition or a firewall can leave connections hanging for longer than a lease lives. A member that is only
 /// slow keeps its connections, because its kernel acknowledges.
@@ -48,7 +49,7 @@ pub(crate) struct PeerClient {
 
 impl PeerClient {
     pub(crate) fn of(member: &Member) -> Self {
-        Self::new(&*member.world, member.server.node.config().tls.clone())
+        Self::new(&*member.world, member.node.config().tls.clone())
     }
 
     pub(crate) fn new(world: &dyn World, tls: Option<Tls>) -> Self {
@@ -119,12 +120,8 @@ impl PeerClient {
         self.send(url, self.connect(url).await?, &request).await
     }
 
-    fn idle(&self) -> MutexGuard<'_, Vec<(PeerUrl, Connection)>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn take_idle(&self, urls: &[PeerUrl]) -> Option<(PeerUrl, Connection)> {
-        let mut idle = self.idle();
+        let mut idle = lock(&self.idle);
         idle.retain(|(_, it)| !it.sender.is_closed());
         let position = idle.iter().rposition(|(url, _)| urls.contains(url))?;
         Some(idle.remove(position))
@@ -144,7 +141,7 @@ impl PeerClient {
         let is_tls =
             matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::Unsupported);
         let text = error.to_string();
-        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = lock(&self.logged);
         if is_tls && *logged != text {
             warn!(address = url.to_string(), error = text, "cannot use TLS with another member");
             *logged = text;
@@ -162,7 +159,7 @@ impl PeerClient {
         let (this, url, (sender, receiver)) = (self.clone(), url.clone(), oneshot::channel());
         tokio::spawn(async move {
             if let Err(Ok(connection)) = sender.send(this.connect_now(&url).await) {
-                this.idle().push((url, connection));
+                lock(&this.idle).push((url, connection));
             }
         });
         receiver.await.map_err(io::Error::other)?
@@ -205,7 +202,7 @@ impl PeerClient {
             );
         }
         if !may_be_from_stranger(&response) {
-            self.idle().push((url.clone(), connection));
+            lock(&self.idle).push((url.clone(), connection));
         }
         Ok(response)
     }
@@ -328,7 +325,7 @@ mod tests {
         });
         let request = Request::new(Bytes::new());
         let _ = timeout(Duration::from_secs(1), client.ask_any(&urls, &request)).await;
-        raftwire_testkit::until(|| client.idle().first().map(drop)).await;
+        raftwire_testkit::until(|| lock(&client.idle).first().map(drop)).await;
         assert_eq!(client.ask_any(&urls, &request).await.unwrap().status(), 204);
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// The answer to a request for a [running hash](raftwire_mvcc::Store::running_hash).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Running {
+pub(crate) enum HashAnswer {
     Hash {
         /// `None` if the member has applied all entries, and has not reached the revision.
         hash: Option<u64>,
@@ -42,17 +42,17 @@ pub(crate) enum NoHash {
 
 impl Peers<'_> {
     /// Returns the running hash of each other member at a revision.
-    pub(crate) async fn running_hashes(&self, revision: i64) -> Vec<(MemberId, Running)> {
+    pub(crate) async fn running_hashes(&self, revision: i64) -> Vec<(MemberId, HashAnswer)> {
         let request = Request::get(format!("{RUNNING_HASH}{revision}")).body(Bytes::new());
         let answers = self.ask(request, ANSWER_TIME_MAX).await.into_iter();
         let read = |id, response: Option<_>| self.read_running(id, &response?);
-        answers.map(|(id, it)| (id, read(id, it).unwrap_or(Running::Unknown))).collect()
+        answers.map(|(id, it)| (id, read(id, it).unwrap_or(HashAnswer::Unknown))).collect()
     }
 
-    fn read_running(&self, id: MemberId, response: &Response<Bytes>) -> Option<Running> {
+    fn read_running(&self, id: MemberId, response: &Response<Bytes>) -> Option<HashAnswer> {
         // A member of etcd sends its cluster id only in responses for paths that it knows.
         if response.status() == StatusCode::NOT_FOUND && text(response, CLUSTER_ID).is_none() {
-            return Some(Running::Lacking);
+            return Some(HashAnswer::Lacking);
         }
         if response.status() != StatusCode::OK || !self.is_from(id, response) {
             return None;
@@ -62,7 +62,7 @@ impl Peers<'_> {
             number => Some(number.parse().ok()?),
         };
         let revision = text(response, REVISION).and_then(|text| text.parse().ok());
-        Some(Running::Hash { hash, revision })
+        Some(HashAnswer::Hash { hash, revision })
     }
 
     /// Returns the `HashKV` of each other member at a revision. Each of them reads its whole database for it.

@@ -121,7 +121,7 @@ impl LeaderClient {
 
     /// Returns the leader, if it is another member.
     pub(super) fn other_leader(&self) -> Option<Leader> {
-        let (id, term) = self.member.server.node.with_status(|status| (status.leader, status.term));
+        let (id, term) = self.member.node.with_status(|status| (status.leader, status.term));
         let id = id.filter(|id| *id != self.member.id)?;
         Some(Leader { id, term, urls: self.member.cluster().peer_urls(id) })
     }
@@ -134,7 +134,7 @@ impl LeaderClient {
     ) -> Option<T> {
         let is_replaced =
             |status: &Status| (status.leader, status.term) != (Some(leader.id), leader.term);
-        let node = &self.member.server.node;
+        let node = &self.member.node;
         tokio::select! {
             biased;
             () = node.wait_for(is_replaced) => None,

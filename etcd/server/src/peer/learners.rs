@@ -4,7 +4,7 @@
 //! vote. They refuse its promotion later. If other members applied it, the quorums would differ.
 
 use super::leader::LeaderClient;
-use super::others::Others;
+use super::others::CurrentPeers;
 use crate::error::Error;
 use crate::member::membership;
 use crate::state::ClusterVersion;
@@ -17,7 +17,7 @@ impl LeaderClient {
     /// Fails unless this member leads, a learner has caught up, and no other member would refuse its promotion.
     pub(super) async fn check_promotion(&self, id: MemberId) -> Result<(), Error> {
         if self.member.status().role == Role::Leader && self.is_at_risk(id) {
-            let lists = Others::new(self.member.clone(), self.client.clone()).lists().await;
+            let lists = CurrentPeers::new(self.member.clone(), self.client.clone()).lists().await;
             if let Some((other, _)) = lists.iter().find(|(_, list)| lists_as_voter(list, id)) {
                 warn!(
                     learner = %id, member = %other,

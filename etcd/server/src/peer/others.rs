@@ -17,14 +17,14 @@ use tokio::time::timeout;
 /// How long a member may take to answer.
 pub(super) const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// All members except this one.
+/// The peers in the current configuration of a running member.
 #[derive(Debug)]
-pub(crate) struct Others {
+pub(crate) struct CurrentPeers {
     pub(super) member: Arc<Member>,
     pub(super) client: Arc<PeerClient>,
 }
 
-impl Others {
+impl CurrentPeers {
     pub(crate) fn new(member: Arc<Member>, client: Arc<PeerClient>) -> Self {
         Self { member, client }
     }

@@ -4,7 +4,7 @@
 //! rules than its neighbours would have other data.
 
 use super::client::PeerClient;
-use super::others::{ANSWER_TIME_MAX, Others};
+use super::others::{ANSWER_TIME_MAX, CurrentPeers};
 use super::protocol::VERSION_AND_PATCH;
 use crate::member::patch;
 use crate::state::{ClusterVersion, Patch, State};
@@ -81,7 +81,7 @@ impl Patches {
     }
 }
 
-impl Others {
+impl CurrentPeers {
     pub(crate) async fn patches(&self) -> Patches {
         Patches::ask(&self.client, self.member.cluster().others(self.member.id)).await
     }

@@ -1,7 +1,8 @@
 //! Collects the renewals of leases into batches.
 
+use crate::mutex::lock;
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use tokio::sync::oneshot;
 
 /// How many batches are on their way at a time.
@@ -21,7 +22,7 @@ pub(super) struct RenewalQueue {
 
 #[derive(Debug, Default)]
 struct State {
-    callers: VecDeque<Caller>,
+    callers: VecDeque<WaitingRenewal>,
     bytes: usize,
     senders: usize,
     /// The last term whose leader takes one lease in a request.
@@ -29,7 +30,7 @@ struct State {
 }
 
 #[derive(Debug)]
-struct Caller {
+struct WaitingRenewal {
     ids: Vec<i64>,
     answer: oneshot::Sender<Vec<i64>>,
 }
@@ -43,18 +44,18 @@ pub(super) struct Pushed {
 }
 
 /// The renewals of one request.
-pub(super) struct Batch(Vec<Caller>);
+pub(super) struct Batch(Vec<WaitingRenewal>);
 
 impl RenewalQueue {
     /// Queues renewals. Returns `None` if the queue is full.
     pub(super) fn push(&self, ids: &[i64]) -> Option<Pushed> {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if state.bytes + bytes(ids) > QUEUE_BYTES_MAX {
             return None;
         }
         let (sender, answer) = oneshot::channel();
         state.bytes += bytes(ids);
-        state.callers.push_back(Caller { ids: ids.to_vec(), answer: sender });
+        state.callers.push_back(WaitingRenewal { ids: ids.to_vec(), answer: sender });
         let needs_sender = state.senders < SENDERS_MAX;
         state.senders += usize::from(needs_sender);
         Some(Pushed { answer, needs_sender })
@@ -62,7 +63,7 @@ impl RenewalQueue {
 
     /// Takes the next batch. If there is none, the sender must end.
     pub(super) fn take(&self) -> Option<Batch> {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let (mut callers, mut ids) = (Vec::new(), 0);
         while let Some(caller) = state.callers.pop_front() {
             if ids > 0 && ids + caller.ids.len() > BATCH_IDS_MAX {
@@ -82,15 +83,11 @@ impl RenewalQueue {
 
     /// Returns whether the leader of `term` takes only one lease in a request.
     pub(super) fn needs_single_requests(&self, term: u64) -> bool {
-        self.state().single_requests == Some(term)
+        lock(&self.state).single_requests == Some(term)
     }
 
     pub(super) fn set_single_requests(&self, term: u64) {
-        self.state().single_requests = Some(term);
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state).single_requests = Some(term);
     }
 }
 
@@ -102,7 +99,7 @@ impl Batch {
     /// Gives each caller its part of the times to live. The last ones may be missing.
     pub(super) fn answer(self, ttls: &[i64]) {
         let mut ttls = ttls.iter().copied();
-        for Caller { ids, answer } in self.0 {
+        for WaitingRenewal { ids, answer } in self.0 {
             // An error means that the client has left.
             let _ = answer.send(ttls.by_ref().take(ids.len()).collect());
         }

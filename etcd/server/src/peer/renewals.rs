@@ -55,7 +55,7 @@ impl Renewer {
     /// If the caller drops the channel before the request is sent, the request is cancelled.
     pub(crate) fn extend(self: &Arc<Self>, ids: &[i64]) -> Option<Receiver<Vec<i64>>> {
         let member = &self.leader.member;
-        let Some(term) = member.server.node.with_status(led) else { return self.forward(ids) };
+        let Some(term) = member.node.with_status(led) else { return self.forward(ids) };
         drop(leases::renew_in_memory(member, term, ids));
         None
     }

@@ -5,20 +5,15 @@
 //!
 //! | gap | closed by |
 //! |---|---|
-//! | a killed member has the entry, but neither its database nor its commit index on disk covers it | [`ListingHandler`] also lists what the log has |
-//! | a quorum has committed the entry, and another member lacks it | [`Others::await_listed`] waits for the others |
+//! | a killed member has the entry, but neither its database nor its commit index on disk covers it | [`answer_members`] also lists what the log has |
+//! | a quorum has committed the entry, and another member lacks it | [`CurrentPeers::await_listed`] waits for the others |
 
-use super::protocol::MEMBERS;
-use super::{Others, PeerHandler};
+use super::CurrentPeers;
 use crate::member::Member;
 use crate::state::{MemberAttributes, go_json};
-use bytes::Bytes;
-use raftwire::transport::{HttpHandler, HttpRequest, HttpResponse, ResponseFuture};
 use raftwire_consensus::json::MemberJson;
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
-use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
 
 /// How long a list of members waits for the replay of the log. The member that asks waits for 1 s.
@@ -29,80 +24,31 @@ const PAUSE: Duration = Duration::from_millis(5);
 
 /// What the log had at the start, beyond the database.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Unapplied {
+pub(crate) struct LogAtStart {
     /// The members that have published themselves. Such an entry proves a start even if it is not committed.
     pub(crate) started: BTreeMap<u64, MemberAttributes>,
     /// The index of the last committed change of members.
     pub(crate) last_change: u64,
 }
 
-/// A [`PeerHandler`] whose list of members forgets nothing in a restart.
-#[derive(Clone, Debug)]
-pub(crate) struct ListingHandler {
-    inner: PeerHandler,
-    member: Arc<OnceLock<Weak<Member>>>,
-    unapplied: Arc<Unapplied>,
-}
-
-impl ListingHandler {
-    pub(crate) fn new(inner: PeerHandler, unapplied: Unapplied) -> Self {
-        Self { inner, member: Arc::default(), unapplied: Arc::new(unapplied) }
-    }
-
-    /// Lets `member` answer from now on. Only the first call counts.
-    pub(crate) fn attach(&self, member: &Arc<Member>) {
-        let _ = self.member.set(Arc::downgrade(member));
-        self.inner.attach(member);
-    }
-
-    async fn list(self, request: HttpRequest) -> HttpResponse {
-        let has_replayed = || {
-            let member = self.member.get().and_then(Weak::upgrade);
-            member.is_none_or(|it| it.server.node.status().applied >= self.unapplied.last_change)
-        };
-        let replayed = async {
-            while !has_replayed() {
-                sleep(PAUSE).await;
-            }
-        };
-        if timeout(REPLAY_TIME_MAX, replayed).await.is_err() {
-            return HttpResponse::error(503, "the member is starting");
+/// Returns the list of members, with what the log had at the start. So a restart forgets nothing.
+pub(super) async fn answer_members(member: &Member, unapplied: &LogAtStart) -> Option<String> {
+    let replayed = async {
+        while member.node.with_status(|status| status.applied) < unapplied.last_change {
+            sleep(PAUSE).await;
         }
-        let mut response = self.inner.answer(request).await;
-        if let Some(completed) = complete(&response.body, &self.unapplied.started) {
-            response.body = completed;
-        }
-        response
-    }
-}
-
-impl HttpHandler for ListingHandler {
-    fn answer(&self, request: HttpRequest) -> ResponseFuture {
-        match request.head.target.split('?').next() == Some(MEMBERS) {
-            true => Box::pin(self.clone().list(request)),
-            false => self.inner.answer(request),
-        }
-    }
-
-    fn runtime(&self, target: &str) -> Option<Handle> {
-        self.inner.runtime(target)
-    }
-}
-
-/// Adds the attributes that a list of members lacks. Returns `None` if it lacks none.
-fn complete(list: &[u8], started: &BTreeMap<u64, MemberAttributes>) -> Option<Bytes> {
-    let mut members: Vec<MemberJson> = serde_json::from_slice(list).ok()?;
-    let mut has_changed = false;
+    };
+    timeout(REPLAY_TIME_MAX, replayed).await.ok()?;
+    let mut members = member.cluster().members_json();
     for member in members.iter_mut().filter(|member| !member.has_started()) {
-        if let Some(MemberAttributes { name, client_urls }) = started.get(&member.id).cloned() {
-            (member.name, member.client_urls) = (name, client_urls);
-            has_changed = true;
+        if let Some(attributes) = unapplied.started.get(&member.id).cloned() {
+            (member.name, member.client_urls) = (attributes.name, attributes.client_urls);
         }
     }
-    has_changed.then(|| (go_json(&members) + "\n").into())
+    Some(go_json(&members) + "\n")
 }
 
-impl Others {
+impl CurrentPeers {
     /// Waits until each member that answers lists this one as started, but only for a moment.
     pub(crate) async fn await_listed(&self) {
         let is_this = |it: &MemberJson| it.id == self.member.id.0 && it.has_started();

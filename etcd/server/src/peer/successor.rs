@@ -7,7 +7,7 @@
 //! | `Damage` | `Silent` | no |
 //! | `Stop` | `Sick`, if there is no other | no |
 
-use super::others::Others;
+use super::others::CurrentPeers;
 use super::vitals::Report;
 use crate::member::health::SLOW_SYNC;
 use crate::member::leadership::leads;
@@ -76,10 +76,10 @@ fn grade(report: Report) -> Grade {
     }
 }
 
-impl Others {
+impl CurrentPeers {
     /// Hands the leadership to another member. Does nothing unless this member leads.
     pub(crate) async fn hand_over(&self, reason: Reason) {
-        let (member, node) = (&self.member, &self.member.server.node);
+        let (member, node) = (&self.member, &self.member.node);
         let status = member.status();
         let connected = |&id| Some((MemberId(id), node.connected_for(MemberId(id))?));
         let voters: BTreeMap<_, _> = status.voters.iter().filter_map(connected).collect();
@@ -113,7 +113,7 @@ impl Others {
         while let Ok(Some((id, report))) = timeout(patience, asked.next()).await {
             reports.insert(id, report);
             if is_urgent && grade(report) <= Grade::Unknown {
-                patience = self.member.server.node.config().tick / 4;
+                patience = self.member.node.config().tick / 4;
             }
         }
         reports

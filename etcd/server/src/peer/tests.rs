@@ -1,10 +1,10 @@
 use super::protocol::{PROMOTABLE, VERSION};
-use super::{LeaderClient, PeerClient, PeerHandler, learn_patch};
+use super::{LeaderClient, LogAtStart, PeerClient, PeerHandler, learn_patch};
 use crate::auth::Connection;
-use crate::config::{Host, Values};
+use crate::config::{Resources, Values};
 use crate::error::Error;
 use crate::member::tests::listen;
-use crate::member::{Member, Server, propose};
+use crate::member::{Member, propose, start_node};
 use crate::messages::{
     AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, UserAddOptions,
 };
@@ -69,14 +69,14 @@ impl Cluster {
             (config.members, config.request_timeout) = (founders.clone(), DEADLINE);
             config.http_handler = Some(port.clone());
             config.wal.segment_bytes = 1 << 20;
-            let server = Server::start(config, listener, Arc::new(OsDisk::new())).unwrap();
-            let member = Arc::new(Member::new(server, Values::default().service, &Host::detect()));
-            port.handler.attach(&member);
+            let node = start_node(config, listener, Arc::new(OsDisk::new())).unwrap();
+            let member =
+                Arc::new(Member::new(node, Values::default().service, &Resources::detect()));
+            port.handler.attach(&member, LogAtStart::default());
             members.push(member);
         }
-        let node = &members[0].server.node;
-        let is_ready =
-            |it: &Arc<Member>| it.server.node.open_streams() == 8 && it.status().applied > 0;
+        let node = &members[0].node;
+        let is_ready = |it: &Arc<Member>| it.node.open_streams() == 8 && it.status().applied > 0;
         until(|| members.iter().all(is_ready).then_some(())).await;
         node.campaign();
         let can_promote =
@@ -94,7 +94,7 @@ impl Cluster {
 
     async fn stop(self) {
         for member in &self.members {
-            member.server.node.stop().await;
+            member.node.stop().await;
         }
     }
 }
@@ -141,7 +141,7 @@ async fn a_member_follows_the_patch_release_of_etcd_and_remembers_it() {
     let learn = async |member: &Member| {
         // The time for an answer may be too short on a busy machine.
         while member.state().patch().is_none() {
-            learn_patch(member.server.node.config(), member.state(), &PeerClient::of(member)).await;
+            learn_patch(member.node.config(), member.state(), &PeerClient::of(member)).await;
         }
     };
     *cluster.ports[0].etcd.lock().unwrap() = Some("3.4.45");
@@ -153,12 +153,12 @@ async fn a_member_follows_the_patch_release_of_etcd_and_remembers_it() {
     timeout(DEADLINE, learn(third)).await.unwrap();
     assert_eq!(third.state().patch(), expected);
 
-    let config = second.server.node.config().clone();
+    let config = second.node.config().clone();
     let Cluster { members, _dir, .. } = cluster;
     for member in members {
-        member.server.node.stop().await;
+        member.node.stop().await;
     }
     let restarted = listen(config);
-    assert_eq!(restarted.state().patch(), expected);
-    restarted.node.stop().await;
+    assert_eq!(restarted.machine().state.patch(), expected);
+    restarted.stop().await;
 }

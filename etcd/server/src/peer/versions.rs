@@ -1,6 +1,6 @@
 //! The path `/version`, by which a leader finds the oldest member.
 
-use super::others::{ANSWER_TIME_MAX, Others};
+use super::others::{ANSWER_TIME_MAX, CurrentPeers};
 use super::protocol::VERSION;
 use crate::member::Member;
 use crate::state::{ClusterVersion, ETCD_VERSION};
@@ -62,7 +62,7 @@ pub(super) fn answer(member: &Member, with_patch: bool) -> Option<String> {
     Some(versions.to_string())
 }
 
-impl Others {
+impl CurrentPeers {
     /// Returns the claim of each member, this one included.
     pub(crate) async fn claims(&self) -> Vec<Claim> {
         let answers =

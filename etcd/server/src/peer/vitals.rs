@@ -2,7 +2,7 @@
 //!
 //! A healthy cluster sends these requests only before a member stops, and while many leases expire.
 
-use super::others::{Others, Peers};
+use super::others::{CurrentPeers, Peers};
 use super::protocol::{DOWNGRADE, VITALS};
 use crate::member::Member;
 use bytes::Bytes;
@@ -94,7 +94,7 @@ impl Peers<'_> {
     }
 }
 
-impl Others {
+impl CurrentPeers {
     /// Returns the report of each other member.
     pub(crate) async fn reports(&self) -> Vec<(MemberId, Report)> {
         self.peers().reports(self.answer_time()).await
@@ -107,7 +107,7 @@ impl Others {
     }
 
     fn answer_time(&self) -> Duration {
-        (self.member.server.node.config().election_timeout() / 2).max(ANSWER_TIME_MIN)
+        (self.member.node.config().election_timeout() / 2).max(ANSWER_TIME_MIN)
     }
 
     /// Waits until these members have applied all committed entries. Returns those that have done so in time.

@@ -138,7 +138,7 @@ impl Dispatcher {
         if metadata.has_invalid_version {
             return Err(Error::InvalidApiVersion);
         }
-        if metadata.requires_leader && !self.member.server.node.expects_leader() {
+        if metadata.requires_leader && !self.member.node.expects_leader() {
             return Err(Error::NoLeader);
         }
         let bytes = metadata.received_bytes + metadata.unpacked_bytes;

@@ -44,7 +44,7 @@ pub(super) async fn run(member: Arc<Member>, lock: Arc<Mutex<()>>) -> Result<(),
 async fn defragment(member: &Member) -> Result<(), Error> {
     // A follower may not have applied a compaction that another member has just answered.
     // A defragmentation must also work without a quorum, so a failed read is no error.
-    let node = &member.server.node;
+    let node = &member.node;
     let is_current = node.with_status(|status| status.leader.is_some())
         && matches!(timeout(node.config().election_timeout(), node.read()).await, Ok(Ok(_)));
     if !is_current {

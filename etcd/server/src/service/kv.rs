@@ -10,7 +10,7 @@ use crate::member::{Member, OnLoss, propose_with};
 use crate::messages::{CompactionRequest, CompactionResponse, RangeStreamResponse};
 use crate::state::auth::Right;
 use crate::state::txn::guard_revisions;
-use crate::state::{Operation, Reply, Success};
+use crate::state::{Operation, Reply};
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use raftwire_mvcc::is_read_only;
 use raftwire_mvcc::messages::{
@@ -184,10 +184,7 @@ impl Kv {
             user = caller.user(member)?;
             member.state().check_proposal(&operation, user.as_ref())?;
         }
-        match propose_with(member, user.as_ref(), operation.into(), self.on_loss).await? {
-            (_, Success::V3(reply)) => Ok(reply),
-            (_, Success::V2(_)) => Err(Error::UnexpectedReply),
-        }
+        Ok(propose_with(member, user.as_ref(), operation.into(), self.on_loss).await?.1)
     }
 
     /// Catches up if the range is linearizable. Then the caller's rights are the newest too, and are checked.
@@ -204,7 +201,7 @@ impl Kv {
 /// Waits until the versions are gone that a compaction has made unreadable.
 pub(super) async fn wait_for_compaction(member: &Member) -> Result<(), Error> {
     while member.store().is_compacting() {
-        if tokio::time::timeout(COMPACTION_POLL, member.server.node.ended()).await.is_ok() {
+        if tokio::time::timeout(COMPACTION_POLL, member.node.ended()).await.is_ok() {
             return Err(Error::Stopped);
         }
         member.await_unlocked().await;

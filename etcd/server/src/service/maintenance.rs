@@ -143,7 +143,7 @@ impl Maintenance {
 
     /// Applies the writes that a follower may have answered early. Returns `false` if they are not committed in time.
     async fn await_early_commits(&self) -> bool {
-        let node = &self.member.server.node;
+        let node = &self.member.node;
         timeout(node.config().election_timeout(), node.read_locally()).await.is_ok()
     }
 
@@ -160,8 +160,8 @@ impl Maintenance {
             return Err(Error::BadTransferee);
         }
         let target = MemberId(request.target_id);
-        self.member.server.node.transfer_leader(target);
-        let moved = self.member.server.node.wait_for(|status| status.leader == Some(target));
+        self.member.node.transfer_leader(target);
+        let moved = self.member.node.wait_for(|status| status.leader == Some(target));
         self.member.in_time(moved).await.map_err(|_| Error::TransferTimeout)?;
         Ok(MoveLeaderResponse::default())
     }
@@ -175,7 +175,7 @@ impl Maintenance {
         defragment::await_end(&self.defragmenting).await;
         self.member.check_sound()?;
         let has_tail = |it: &Status| it.leader.is_none() && it.last_index > it.commit;
-        if !self.await_early_commits().await || self.member.server.node.with_status(has_tail) {
+        if !self.await_early_commits().await || self.member.node.with_status(has_tail) {
             warn!(
                 "this backup may lack writes that another member has answered; \
                 if the majority is lost, start with --force-new-cluster and take another backup"

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 
 /// Registers all metrics of a member, in a registry of its own.
 pub(super) fn register(member: &Member) -> prometheus::Result<Metrics> {
-    let (registry, node) = (Registry::new(), &member.server.node);
+    let (registry, node) = (Registry::new(), &member.node);
     node.register_metrics(&registry)?;
     registry.register(Box::new(node.machine().commit_seconds.clone()))?;
     node.machine().compaction_times.register(&registry)?;
@@ -58,7 +58,7 @@ pub(super) fn readings(member: &Member) -> Readings {
         v2_stats: v2_stats.parse().unwrap_or_default(),
         auth_revision: cluster.auth.revision,
         alarms: alarms.collect(),
-        slow_applies: member.server.node.machine().slow_log.count(),
+        slow_applies: member.node.machine().slow_log.count(),
         quota_bytes: member.config.quota_bytes,
         file_bytes,
         used_bytes,

@@ -1,7 +1,7 @@
 use super::table::{Kind, Method, MethodId};
 use super::{Dispatcher, Encoded, Input, Metadata, PREFIX_BYTES};
 use crate::auth::{Caller, Connection, Permission, login};
-use crate::config::{Host, Values};
+use crate::config::{Resources, Values};
 use crate::error::Error;
 use crate::member::Member;
 use crate::member::tests::{listen, only_voter};
@@ -25,10 +25,10 @@ use std::time::Duration;
 fn start(dir: &Path, memory_bytes: Option<u64>) -> Dispatcher {
     let mut config = only_voter(dir);
     config.request_timeout = Duration::from_secs(60);
-    let host = Host { processors: 2, memory_bytes };
+    let resources = Resources { processors: 2, memory_bytes };
     let mut service = Values::default().service;
     service.auth.bcrypt_cost = 4;
-    let member = Arc::new(Member::new(listen(config), service, &host));
+    let member = Arc::new(Member::new(listen(config), service, &resources));
     let leader = LeaderClient::new(member.clone(), Arc::new(PeerClient::of(&member)));
     Dispatcher::new(member, Arc::new(leader))
 }
@@ -107,9 +107,9 @@ async fn each_method_refuses_a_caller_without_a_token_with_an_expired_one_or_wit
     let role = AuthUserGrantRoleRequest { user: "root".into(), role: "root".into() };
     change(to, "UserGrantRole", &role).await;
     let grant = LeaseGrantRequest { id: 7, ttl: 600 };
-    member.server.propose(Operation::LeaseGrant(grant)).await.unwrap();
+    crate::parts::propose(&member.node, Operation::LeaseGrant(grant)).await.unwrap();
     let put = PutRequest { key: "secret".into(), lease: 7, ..Default::default() };
-    member.server.propose(Operation::Put(put)).await.unwrap();
+    crate::parts::propose(&member.node, Operation::Put(put)).await.unwrap();
     change(to, "AuthEnable", &AuthEnableRequest {}).await;
     let term = member.status().term;
     member.store().start_leases(term, || Duration::ZERO, Duration::ZERO);
@@ -167,7 +167,7 @@ async fn the_entries_of_a_lock_name_its_caller() {
     let caller = Connection::new(&dispatcher.member, Some("ann".into())).caller(None);
     let request = LockRequest { name: "door".into(), lease: 0 };
     call(&dispatcher, caller, "/v3lockpb.Lock/Lock", &request).await.unwrap();
-    dispatcher.member.server.node.stop().await;
+    dispatcher.member.node.stop().await;
     let log = File::open(dir.path().join("member/wal/0000000000000000-0000000000000000.wal"));
     let mut begin = Vec::new();
     log.unwrap().take(1 << 16).read_to_end(&mut begin).unwrap();

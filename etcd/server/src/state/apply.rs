@@ -4,9 +4,9 @@ use super::auth::{AuthChange, OwnedStreams, Tokens};
 use super::checks::check_rights;
 use super::cluster::Cluster;
 use super::cluster_version::{ClusterVersion, Patch};
-use super::entry::{self, Control, LEVELS_MAX, Meaning};
+use super::entry::{self, LEVELS_MAX, LoggedRequest};
 use super::file::{io_error, open};
-use super::outcome::{Outcome, Refusal, Reply, Success};
+use super::outcome::{Outcome, Reply};
 use super::request::{Operation, is_slow_with};
 use super::txn::{LEVELS_USUAL, without_outer_ranges, without_reads};
 use super::unsupported::Unsupported;
@@ -14,13 +14,14 @@ use super::v2_members;
 use super::v2_store::V2Store;
 use crate::error::Error;
 use crate::messages::{LeaseCheckpoint, LeaseCheckpointRequest, LeaseGrantRequest};
+use crate::mutex::lock;
 use bytes::Bytes;
 use raftwire_consensus::{Committed, Members};
 use raftwire_mvcc::messages::{TxnRequest, TxnResponse};
 use raftwire_mvcc::{Error as StoreError, Options, Store};
 use raftwire_storage::disk::Disk;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 use std::{io, thread};
@@ -49,9 +50,9 @@ pub(crate) struct State {
     revocations: AtomicU64,
     tokens: Mutex<Tokens>,
     /// The cost of the hashes that this member makes of plain passwords in the log.
-    bcrypt_cost: AtomicU32,
+    pub(crate) bcrypt_cost: u32,
     /// Whether the database gets the checkpoints of leases in any version.
-    stores_checkpoints: AtomicBool,
+    pub(crate) stores_checkpoints: bool,
     /// The patch release that the members of etcd run, if it is known.
     patch: RwLock<Option<Patch>>,
 }
@@ -76,8 +77,8 @@ impl State {
             has_cluster_change: AtomicBool::default(),
             revocations: AtomicU64::default(),
             tokens: Mutex::default(),
-            bcrypt_cost: AtomicU32::new(BCRYPT_COST),
-            stores_checkpoints: AtomicBool::default(),
+            bcrypt_cost: BCRYPT_COST,
+            stores_checkpoints: false,
             patch: RwLock::default(),
         };
         state.change_cluster(|_| ());
@@ -123,15 +124,7 @@ impl State {
     }
 
     pub(crate) fn tokens(&self) -> MutexGuard<'_, Tokens> {
-        self.tokens.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(crate) fn set_bcrypt_cost(&self, cost: u32) {
-        self.bcrypt_cost.store(cost, Ordering::Relaxed);
-    }
-
-    pub(crate) fn set_stores_checkpoints(&self, is_on: bool) {
-        self.stores_checkpoints.store(is_on, Ordering::Relaxed);
+        lock(&self.tokens)
     }
 
     pub(crate) fn patch(&self) -> Option<Patch> {
@@ -236,9 +229,9 @@ impl State {
     ) -> io::Result<Option<(u64, Outcome)>> {
         let Committed { index, term, request, members } = committed;
         // The database must not get the index of an entry that is refused. So this comes first.
-        let meaning = match request.map(|request| entry::read(request, levels_max)) {
-            None => Meaning::Nothing,
-            Some(Ok(meaning)) => meaning,
+        let (id, logged) = match request.map(|request| entry::read(request, levels_max)) {
+            None => (0, LoggedRequest::Nothing),
+            Some(Ok(decoded)) => decoded,
             Some(Err(Unsupported::Depth(levels @ ..=LEVELS_MAX))) => {
                 return self.apply_deep(committed, now, levels).map(|()| None);
             }
@@ -250,52 +243,69 @@ impl State {
             self.change_cluster(|cluster| cluster.set_members(&self.store, members));
             self.v2.set_members(members);
         }
-        let data = request.map_or(&[][..], |data| data);
-        let done = || Success::V3(Reply::Done { revision: self.store.revision() });
-        let (id, mut operation) = match meaning {
-            Meaning::Nothing => return Ok(None),
-            Meaning::Operation(id, operation) => (id, operation),
-            Meaning::V2(request) => {
-                let success =
-                    self.v2.apply(&request, || self.rules()).map_or_else(done, Success::V2);
-                return Ok(is_awaited(request.id).then_some((request.id, Ok(success))));
+        let (data, is_awaited) = (request.map_or(&[][..], |data| data), is_awaited(id));
+        let done = || Reply::Done { revision: self.store.revision() };
+        let outcome = match logged {
+            LoggedRequest::Nothing => return Ok(None),
+            LoggedRequest::Operation(mut operation) => {
+                let admitted = self.admit(&mut operation, data, is_awaited);
+                match admitted.map(|()| self.execute(operation, now)) {
+                    Ok(Err(
+                        error @ (StoreError::Database(_)
+                        | StoreError::Failed(_)
+                        | StoreError::Invalid { .. }),
+                    )) => {
+                        entry.fail(&error);
+                        return Err(io_error(&self.file, &error));
+                    }
+                    executed => executed.and_then(|reply| Ok(reply?)),
+                }
             }
-            Meaning::Control(id, control) => {
-                let outcome = self.control(*control, data, now).map(|()| done());
-                return Ok(is_awaited(id).then_some((id, outcome.map_err(Refusal::Rule))));
+            LoggedRequest::V2(request) => {
+                Ok(self.v2.apply(&request, || self.rules()).map_or_else(done, Reply::V2))
+            }
+            LoggedRequest::Alarm(request) => {
+                let version = self.rules();
+                self.change_cluster(|it| it.alarms.apply(&self.store, request, version))
+                    .map(|()| done())
+            }
+            LoggedRequest::LogIn { user, random } => {
+                self.log_in(&user, &random, now).map(|()| done())
+            }
+            LoggedRequest::Auth(change) => self.change_auth(*change, data).map(|()| done()),
+            LoggedRequest::Downgrade(target) => {
+                self.change_cluster(|cluster| cluster.set_downgrade(&self.store, target));
+                Ok(done())
             }
         };
-        let is_awaited = is_awaited(id);
-        if let Operation::Txn(txn) = &mut operation
+        Ok(is_awaited.then_some((id, outcome)))
+    }
+
+    /// Checks the alarms and the user's rights. Takes the reads out of an operation that no client waits for.
+    fn admit(
+        &self,
+        operation: &mut Operation,
+        entry: &[u8],
+        is_awaited: bool,
+    ) -> Result<(), Error> {
+        if let Operation::Txn(txn) = operation
             && !is_awaited
             && self.rules().ignores_failed_ranges()
         {
             without_outer_ranges(txn);
         }
         // This comes before the other reads are taken out, because they need rights too.
-        if self.may_refuse()
-            && let Err(refusal) = self.check(&operation, entry::user(data), self.exact_rules())
-        {
-            return Ok(is_awaited.then_some((id, Err(Refusal::Rule(refusal)))));
+        if self.may_refuse() {
+            self.check(operation, entry::user(entry), self.exact_rules())?;
         }
-        match &mut operation {
+        match operation {
             _ if is_awaited => {}
             Operation::Put(put) => put.prev_kv = false,
             Operation::DeleteRange(range) => range.prev_kv = false,
             Operation::Txn(txn) => without_reads(txn),
             _ => {}
         }
-        match self.execute(operation, now) {
-            Err(
-                error @ (StoreError::Database(_)
-                | StoreError::Failed(_)
-                | StoreError::Invalid { .. }),
-            ) => {
-                entry.fail(&error);
-                Err(io_error(&self.file, &error))
-            }
-            reply => Ok(is_awaited.then_some((id, reply.map(Success::V3).map_err(Refusal::Store)))),
-        }
+        Ok(())
     }
 
     /// Applies a transaction with many levels, on a thread whose stack is large enough.
@@ -315,32 +325,19 @@ impl State {
         })
     }
 
-    fn control(&self, control: Control, entry: &[u8], now: Clock<'_>) -> Result<(), Error> {
-        match control {
-            Control::Alarm(request) => {
-                let version = self.rules();
-                self.change_cluster(|cluster| cluster.alarms.apply(&self.store, request, version))
-            }
-            Control::LogIn { user, random } => {
-                self.cluster().auth.user_with_password(&user).map_err(|error| match error {
-                    Error::NoPasswordUser => Error::AuthFailed,
-                    other => other,
-                })?;
-                self.tokens().insert(&random, &user, now());
-                Ok(())
-            }
-            Control::Auth(change) => self.change_auth(change, entry),
-            Control::Downgrade(target) => {
-                self.change_cluster(|cluster| cluster.set_downgrade(&self.store, target));
-                Ok(())
-            }
-        }
+    fn log_in(&self, user: &Bytes, random: &Bytes, now: Clock<'_>) -> Result<(), Error> {
+        self.cluster().auth.user_with_password(user).map_err(|error| match error {
+            Error::NoPasswordUser => Error::AuthFailed,
+            other => other,
+        })?;
+        self.tokens().insert(random, user, now());
+        Ok(())
     }
 
     fn change_auth(&self, mut change: AuthChange, entry: &[u8]) -> Result<(), Error> {
         let version = self.exact_rules();
         check_rights(&self.cluster(), entry::user(entry), version, |access| access.check_root())?;
-        change.hash_password(self.bcrypt_cost.load(Ordering::Relaxed), version)?;
+        change.hash_password(self.bcrypt_cost, version)?;
         self.change_cluster(|cluster| {
             change.apply(&mut cluster.auth, &self.store, version)?;
             // The tokens end before any other thread sees the new revision.
@@ -377,8 +374,7 @@ impl State {
                 return Ok(Reply::Done { revision });
             }
             Operation::LeaseCheckpoint(LeaseCheckpointRequest { checkpoints }) => {
-                let is_stored = self.stores_checkpoints.load(Ordering::Relaxed)
-                    || self.rules().stores_checkpoints();
+                let is_stored = self.stores_checkpoints || self.rules().stores_checkpoints();
                 for LeaseCheckpoint { id, remaining_ttl } in checkpoints {
                     store.checkpoint_lease(id, remaining_ttl, is_stored);
                 }

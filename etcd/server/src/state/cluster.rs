@@ -100,17 +100,17 @@ impl Cluster {
         others.map(|(id, member)| (MemberId(*id), member.urls())).collect()
     }
 
-    /// Returns the members as a JSON array, as etcd's members tell each other.
-    pub(crate) fn members_json(&self) -> String {
-        go_json(&self.members.values().collect::<Vec<_>>()) + "\n"
+    /// Returns the members in the form in which etcd's members tell each other.
+    pub(crate) fn members_json(&self) -> Vec<MemberJson> {
+        self.members.values().cloned().collect()
     }
 
     /// Returns the rules of the release that the cluster runs.
     pub(crate) fn change_rules(&self) -> ChangeRules {
-        let mut rules = ChangeRules::default();
-        rules.learners_max = self.version.and_then(ClusterVersion::fixed_learners_max);
-        rules.update_forgets_learner = self.version.is_some_and(ClusterVersion::forgets_learners);
-        rules
+        ChangeRules {
+            learners_max: self.version.and_then(ClusterVersion::fixed_learners_max),
+            update_forgets_learner: self.version.is_some_and(ClusterVersion::forgets_learners),
+        }
     }
 
     /// Returns the members and the removed ones, for consensus.

@@ -1,4 +1,4 @@
-//! Decides what an entry of the log means for this member.
+//! Decodes the request in an entry of the log.
 //!
 //! An entry has an operation, or changes nothing in etcd, or is [`Unsupported`]. The member never skips
 //! an entry of the last kind, because it would then differ from the other members for good.
@@ -27,31 +27,21 @@ const ID: u64 = 1;
 const USER: u64 = 2;
 const AUTH_REVISION: u64 = 3;
 
-/// The meaning of an entry.
+/// The request in an entry, as far as this member needs it. Only an [`Operation`] can be encoded again.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Meaning {
-    /// An operation, and the id by which its client gets the answer.
-    Operation(u64, Operation),
+pub(crate) enum LoggedRequest {
+    Operation(Operation),
     /// The entry changes nothing in etcd.
     Nothing,
-    /// A request about alarms, users or a downgrade, and its id.
-    Control(u64, Box<Control>),
     /// A request for the store of the v2 API.
     V2(Box<V2Request>),
-}
-
-/// A request about alarms, users or a downgrade.
-///
-/// Unlike an [`Operation`], it holds only what this member needs from the entry, and cannot be encoded again.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Control {
     Alarm(AlarmRequest),
     /// A member has checked the password of a user. `random` becomes a part of the token.
     LogIn {
         user: Bytes,
         random: Bytes,
     },
-    Auth(AuthChange),
+    Auth(Box<AuthChange>),
     /// Begins a downgrade to this version, or ends one.
     Downgrade(Option<String>),
 }
@@ -63,29 +53,29 @@ impl From<Malformed> for Unsupported {
 }
 
 /// Reads the data of an entry, in the format of any release. Transactions may have `levels_max` levels.
-pub(crate) fn read(data: &Bytes, levels_max: usize) -> Result<Meaning, Unsupported> {
+///
+/// Also returns the id by which the client gets the answer.
+pub(crate) fn read(data: &Bytes, levels_max: usize) -> Result<(u64, LoggedRequest), Unsupported> {
     if let Some(old) = v2_request::read(data) {
-        return read_old(old);
+        return Ok((old.id, read_old(old)?));
     }
-    let (mut id, mut meaning) = (0, None);
+    let (mut id, mut logged) = (0, None);
     for field in fields(data) {
         let field = field?;
         match (tags::narrow(field.tag), field.bytes) {
             (tags::HEADER, Some(header)) => id = last_number(header, ID)?,
             // etcd writes one operation. If an entry has more, a version, attributes or a downgrade come first.
             (tag, Some(request))
-                if meaning.is_none()
-                    || (tags::CLUSTER_VERSION..=tags::DOWNGRADE).contains(&tag) =>
+                if logged.is_none() || (tags::CLUSTER_VERSION..=tags::DOWNGRADE).contains(&tag) =>
             {
-                meaning = read_request(data, tag, request, levels_max)?;
+                logged = read_request(data, tag, request, levels_max)?;
             }
             _ => {}
         }
     }
-    match meaning {
-        Some(Meaning::Operation(_, operation)) => Ok(Meaning::Operation(id, operation)),
-        Some(Meaning::Control(_, control)) => Ok(Meaning::Control(id, control)),
-        Some(other) => Ok(other),
+    match logged {
+        Some(LoggedRequest::V2(request)) => Ok((request.id, LoggedRequest::V2(request))),
+        Some(request) => Ok((id, request)),
         None => {
             let tags = fields(data).flatten().map(|field| field.tag);
             Err(Unsupported::Operation(tags.filter(|tag| *tag != HEADER).take(8).collect()))
@@ -102,13 +92,9 @@ pub(super) fn user(data: &[u8]) -> (&[u8], u64) {
 
 /// Returns the operation of an entry if it sets attributes or the version. Decodes no transaction.
 pub(super) fn read_published(data: &Bytes) -> Option<Operation> {
-    match read(data, 0) {
-        Ok(Meaning::Operation(
-            _,
-            operation @ (Operation::ClusterVersion(_) | Operation::MemberAttributes(_)),
-        )) => Some(operation),
-        _ => None,
-    }
+    let Ok((_, LoggedRequest::Operation(operation))) = read(data, 0) else { return None };
+    matches!(operation, Operation::ClusterVersion(_) | Operation::MemberAttributes(_))
+        .then_some(operation)
 }
 
 /// Returns whether a follower may answer an entry before the leader counts it as committed.
@@ -133,10 +119,15 @@ pub(crate) fn lease_effect(data: &Bytes) -> Option<LeaseEffect> {
     let concerning =
         [tags::LEASE_GRANT, tags::LEASE_REVOKE, tags::ALARM, tags::ENABLE, tags::DISABLE];
     fields(data).flatten().find(|it| concerning.contains(&tags::narrow(it.tag)))?;
-    match read(data, 0).ok()? {
-        Meaning::Operation(_, Operation::LeaseGrant(it)) => Some(LeaseEffect::Grant(it.id)),
-        Meaning::Operation(_, Operation::LeaseRevoke(it)) => Some(LeaseEffect::Revocation(it.id)),
-        Meaning::Control(..) => Some(LeaseEffect::Rules),
+    match read(data, 0).ok()?.1 {
+        LoggedRequest::Operation(Operation::LeaseGrant(it)) => Some(LeaseEffect::Grant(it.id)),
+        LoggedRequest::Operation(Operation::LeaseRevoke(it)) => {
+            Some(LeaseEffect::Revocation(it.id))
+        }
+        LoggedRequest::Alarm(_)
+        | LoggedRequest::Auth(_)
+        | LoggedRequest::LogIn { .. }
+        | LoggedRequest::Downgrade(_) => Some(LeaseEffect::Rules),
         _ => None,
     }
 }
@@ -158,17 +149,17 @@ pub(crate) fn check_applied(data: &Bytes) -> Result<(), Unsupported> {
     }
 }
 
-/// Returns the meaning of an entry if it may concern the v2 store. Decodes no other entry.
-pub(crate) fn read_for_v2(data: &Bytes) -> Option<Meaning> {
+/// Returns the request of an entry if it may concern the v2 store. Decodes no other entry.
+pub(crate) fn read_for_v2(data: &Bytes) -> Option<LoggedRequest> {
     let concerning = [tags::V2, tags::CLUSTER_VERSION, tags::MEMBER_ATTRIBUTES];
     let may_concern = fields(data).flatten().any(|it| concerning.contains(&tags::narrow(it.tag)));
-    may_concern.then(|| read(data, 0))?.ok()
+    Some(may_concern.then(|| read(data, 0))?.ok()?.1)
 }
 
-fn read_old(request: V2Request) -> Result<Meaning, Unsupported> {
+fn read_old(request: V2Request) -> Result<LoggedRequest, Unsupported> {
     Ok(match v2_request::operation(&request)? {
-        Some(operation) => Meaning::Operation(request.id, operation),
-        None => Meaning::V2(Box::new(request)),
+        Some(operation) => LoggedRequest::Operation(operation),
+        None => LoggedRequest::V2(Box::new(request)),
     })
 }
 
@@ -178,7 +169,7 @@ fn read_request(
     tag: u32,
     request: &[u8],
     levels_max: usize,
-) -> Result<Option<Meaning>, Unsupported> {
+) -> Result<Option<LoggedRequest>, Unsupported> {
     let operation = match tag {
         tags::PUT => Operation::Put(decode_flat(data, request)?),
         tags::DELETE_RANGE => Operation::DeleteRange(decode_flat(data, request)?),
@@ -198,23 +189,26 @@ fn read_request(
         tags::MEMBER_ATTRIBUTES => Operation::MemberAttributes(read_attributes(request)?),
         _ => return read_other(data, tag, request),
     };
-    Ok(Some(Meaning::Operation(0, operation)))
+    Ok(Some(LoggedRequest::Operation(operation)))
 }
 
 /// Reads a request that is no [`Operation`].
-fn read_other(data: &Bytes, tag: u32, request: &[u8]) -> Result<Option<Meaning>, Unsupported> {
-    let control = |control| Meaning::Control(0, Box::new(control));
+fn read_other(
+    data: &Bytes,
+    tag: u32,
+    request: &[u8],
+) -> Result<Option<LoggedRequest>, Unsupported> {
     let field = |tag| last_bytes(request, tag).map(|bytes| data.slice_ref(bytes));
     Ok(Some(match tag {
         tags::V2 => read_old(decode_flat(data, request)?)?,
         tags::DOWNGRADE => {
             let target = String::from_utf8_lossy(last_bytes(request, 2)?).into_owned();
-            control(Control::Downgrade((last_number(request, 1)? != 0).then_some(target)))
+            LoggedRequest::Downgrade((last_number(request, 1)? != 0).then_some(target))
         }
-        tags::ALARM => control(Control::Alarm(decode_flat(data, request)?)),
-        tags::LOG_IN => control(Control::LogIn { user: field(1)?, random: field(3)? }),
-        _ if tags::READS.contains(&tag) => Meaning::Nothing,
-        _ => return Ok(AuthChange::read(tag, request)?.map(Control::Auth).map(control)),
+        tags::ALARM => LoggedRequest::Alarm(decode_flat(data, request)?),
+        tags::LOG_IN => LoggedRequest::LogIn { user: field(1)?, random: field(3)? },
+        _ if tags::READS.contains(&tag) => LoggedRequest::Nothing,
+        _ => return Ok(AuthChange::read(tag, request)?.map(Box::new).map(LoggedRequest::Auth)),
     }))
 }
 
@@ -247,7 +241,7 @@ mod tests {
     use prost::Message;
     use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest, TxnRequest};
 
-    fn read_field(tag: u32, request: &[u8]) -> Result<Meaning, Unsupported> {
+    fn read_field(tag: u32, request: &[u8]) -> Result<(u64, LoggedRequest), Unsupported> {
         read(&[field(tag, request), field(100, b"\x08\x07")].concat().into(), LEVELS_USUAL)
     }
 
@@ -268,15 +262,15 @@ mod tests {
         ] {
             let header = Some(RequestHeader { id: 7 });
             let request = InternalRaftRequest { operation: Some(operation.clone()), header };
-            let meaning = read(&request.encode_to_vec().into(), LEVELS_USUAL);
-            assert_eq!(meaning, Ok(Meaning::Operation(7, operation)));
+            let logged = read(&request.encode_to_vec().into(), LEVELS_USUAL);
+            assert_eq!(logged, Ok((7, LoggedRequest::Operation(operation))));
         }
     }
 
     #[test]
     fn entries_that_change_nothing_in_etcd_are_harmless() {
         for tag in [3, 1013, 1102, 1106, 1107, 1202, 9900] {
-            assert_eq!(read_field(tag, b""), Ok(Meaning::Nothing), "{tag}");
+            assert_eq!(read_field(tag, b""), Ok((7, LoggedRequest::Nothing)), "{tag}");
         }
     }
 
@@ -302,12 +296,16 @@ mod tests {
             let mut data = original.clone();
             data[random.usize(..original.len())] = random.u8(..);
             let data = Bytes::from(data);
-            let meaning = read(&data, LEVELS_USUAL);
+            let logged = read(&data, LEVELS_USUAL);
             if let Ok(InternalRaftRequest { operation: Some(Operation::Txn(txn)), header }) =
                 InternalRaftRequest::decode(data.clone())
             {
                 let id = header.map_or(0, |header| header.id);
-                assert_eq!(meaning, Ok(Meaning::Operation(id, Operation::Txn(txn))), "{data:?}");
+                assert_eq!(
+                    logged,
+                    Ok((id, LoggedRequest::Operation(Operation::Txn(txn)))),
+                    "{data:?}"
+                );
             }
         }
     }
@@ -315,7 +313,9 @@ mod tests {
     #[test]
     fn reads_a_name_that_is_not_utf_8() {
         let read = read_field(1301, &field(2, &field(1, b"a\xff")));
-        let Ok(Meaning::Operation(7, Operation::MemberAttributes(set))) = read else { panic!() };
+        let Ok((7, LoggedRequest::Operation(Operation::MemberAttributes(set)))) = read else {
+            panic!()
+        };
         assert_eq!(set.attributes.unwrap().name, "a\u{fffd}");
     }
 }

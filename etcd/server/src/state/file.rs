@@ -23,8 +23,9 @@ pub(crate) fn check_database(
     path: &Path,
     reads_ahead: bool,
 ) -> io::Result<Option<Snapshot>> {
-    let read = if reads_ahead { Database::read_only_ahead } else { Database::read_only };
-    let rows = read(disk.open_database(path)?, &database_options());
+    let mut options = database_options();
+    options.reads_ahead = reads_ahead;
+    let rows = Database::read_only(disk.open_database(path)?, &options);
     let rows = rows.map_err(|error| io_error(path, &error.into()))?;
     rows.iter().try_for_each(|rows| check(rows, path))?;
     Ok(rows)
@@ -46,8 +47,6 @@ pub(crate) fn database_options() -> raftwire_bolt::Options {
     options.is_nested = false;
     // The store reads all rows to build its index.
     options.reads_ahead = true;
-    // As in etcd, only a defragmentation returns room to the file system.
-    options.keeps_room = true;
     options
 }
 

@@ -9,7 +9,7 @@
 //! unsupported       what the member refuses
 //! alarms            the alarms, and what they refuse
 //! auth              users, roles and their rights
-//! entry             decides what an entry means
+//! entry             decodes the request of an entry
 //! cluster           the members, with the alarms and the users
 //! versions          the versions of the cluster and of the file, and downgrades
 //! v2_members        the members and the version in the v2 store
@@ -49,7 +49,7 @@ pub(crate) use cluster::Cluster;
 pub(crate) use cluster_version::{ClusterVersion, ETCD_VERSION, Patch};
 pub(crate) use file::{check_database, database_options, io_error, is_about};
 pub use ids::{cluster_id, member_id};
-pub(crate) use outcome::{Outcome, Reply, Success};
+pub(crate) use outcome::{Outcome, Reply};
 pub(crate) use raftwire_consensus::json::go_json;
 pub use request::{
     ClusterMemberAttrSetRequest, ClusterVersionSetRequest, InternalRaftRequest, MemberAttributes,

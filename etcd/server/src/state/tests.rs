@@ -1,5 +1,4 @@
 use super::entry::LEVELS_MAX;
-use super::outcome::Refusal;
 use super::txn::tests::{field, nested};
 use super::txn::{LEVELS_USUAL, guard_revisions};
 use super::{ClusterVersion, Outcome, State};
@@ -7,8 +6,8 @@ use bytes::Bytes;
 use prost::Message;
 use raftwire::MemberId;
 use raftwire_consensus::{Committed, MemberInfo, Members};
+use raftwire_mvcc::Options;
 use raftwire_mvcc::messages::{PutRequest, RangeRequest, Request, RequestOp, TxnRequest};
-use raftwire_mvcc::{Error, Options};
 use raftwire_storage::disk::OsDisk;
 use std::assert_matches;
 use std::io;
@@ -86,7 +85,7 @@ fn the_cluster_is_the_same_in_memory_after_a_restart_and_after_a_snapshot() {
     let cluster = state.cluster();
     assert_eq!(cluster.version, ClusterVersion::parse("3.6.0"));
     assert_eq!(
-        cluster.members_json().trim_end(),
+        super::go_json(&cluster.members_json()),
         r#"[{"id":2,"peerURLs":["http://host:2"],"name":"two"},{"id":16,"peerURLs":["http://host:16"],"isLearner":true}]"#
     );
     state.store.commit().unwrap();
@@ -130,7 +129,7 @@ fn a_transaction_with_a_failed_range_writes_in_older_clusters() {
     for (index, text, revision) in [(1, "3.0.0", 1), (3, "3.6.0", 2), (5, "3.7.0", 2)] {
         apply(&state, index, &version(text), false).unwrap();
         let answer = apply(&state, index + 1, &field(6, &txn.encode_to_vec()), true).unwrap();
-        assert_matches!(answer, Some((_, Err(Refusal::Store(Error::FutureRevision)))));
+        assert_matches!(answer, Some((_, Err(crate::error::Error::FutureRevision))));
         assert_eq!(state.store.revision(), revision, "{text}");
     }
 
@@ -191,8 +190,8 @@ fn before_3_6_a_checkpoint_is_stored_only_on_request() {
     for (text, is_requested, is_stored) in
         [("3.5.0", false, false), ("3.5.0", true, true), ("3.6.0", false, true)]
     {
-        let (dir, state) = fresh();
-        state.set_stores_checkpoints(is_requested);
+        let (dir, mut state) = fresh();
+        state.stores_checkpoints = is_requested;
         let (grant, checkpoint) =
             (field(8, b"\x08\x64\x10\x07"), field(11, &field(1, b"\x08\x07\x10\x09")));
         for (index, entry) in (1..).zip([version(text), grant, checkpoint]) {

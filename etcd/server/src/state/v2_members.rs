@@ -140,7 +140,7 @@ mod tests {
             version: ClusterVersion::parse("3.5"),
         };
         for (members, published) in [(members, published), Default::default()] {
-            let mut dump = Store::new().dump();
+            let mut dump = Store::default().dump();
             complete(&mut dump, &members, &published);
             let dump = dump.to_json();
             assert_eq!((decode(&dump).unwrap(), decode_published(&dump)), (members, published));

@@ -85,7 +85,7 @@ pub(super) fn operation(request: &Request) -> Result<Option<Operation>, Unsuppor
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::entry::{Meaning, read};
+    use crate::state::entry::{LoggedRequest, read};
 
     #[test]
     fn reads_and_writes_the_old_format() {
@@ -95,7 +95,7 @@ mod tests {
             &b"\x08\x07\x12\x03PUT\x1a\x0a/0/version\x22\x053.4.0"[..],
             b"\x08\x07\x12\x03PUT\x1a\x18/0/members/1f/attributes\x22\x1f{\"name\":\"a\",\"clientURLs\":[\"b\"]}",
         ] {
-            let Ok(Meaning::Operation(id, operation)) = read(&data.into(), 1) else { panic!() };
+            let Ok((id, LoggedRequest::Operation(operation))) = read(&data.into(), 1) else { panic!() };
             let written = Request { id, ..old_form(&operation).unwrap() }.encode_to_vec();
             assert_eq!(written, [data, empty_fields].concat());
         }
@@ -106,7 +106,7 @@ mod tests {
         // Field 4 is the value in the old format, and a `PutRequest` in the new one.
         let data = &b"\x08\x07\x12\x03PUT\x1a\x04/1/a\x22\x03\x0a\x01k"[..];
         let expected = Request { id: 7, ..Request::put("/1/a", "\x0a\x01k") };
-        assert_eq!(read(&data.into(), 1), Ok(Meaning::V2(Box::new(expected))));
+        assert_eq!(read(&data.into(), 1), Ok((7, LoggedRequest::V2(Box::new(expected)))));
     }
 
     #[test]

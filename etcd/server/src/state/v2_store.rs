@@ -3,14 +3,15 @@
 //! Each member keeps it, also without `--enable-v2`, because the snapshots of all members must have its keys.
 
 use super::cluster_version::ClusterVersion;
-use super::entry::{self, Meaning};
+use super::entry::{self, LoggedRequest};
 use super::request::Operation;
 use super::{v2_members, v2_request};
+use crate::mutex::lock;
 use raftwire::MemberId;
 use raftwire_consensus::{Committed, Members};
 use raftwire_v2::{Event, Release, Request, Store};
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
 /// The store behind its lock.
@@ -31,22 +32,18 @@ pub(crate) struct V2Store {
 pub(crate) struct Changes(Mutex<(u64, Vec<Waker>)>);
 
 impl Changes {
-    fn lock(&self) -> MutexGuard<'_, (u64, Vec<Waker>)> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn count(&self) -> u64 {
-        self.lock().0
+        lock(&self.0).0
     }
 
     pub(crate) fn add(&self) {
-        let (count, wakers) = &mut *self.lock();
+        let (count, wakers) = &mut *lock(&self.0);
         *count += 1;
         wakers.drain(..).for_each(Waker::wake);
     }
 
     pub(crate) fn poll_above(&self, seen: u64, cx: &Context<'_>) -> Poll<()> {
-        let (count, wakers) = &mut *self.lock();
+        let (count, wakers) = &mut *lock(&self.0);
         if *count > seen {
             return Poll::Ready(());
         }
@@ -59,7 +56,7 @@ impl Changes {
 
 impl V2Store {
     pub(crate) fn lock(&self) -> MutexGuard<'_, Store> {
-        self.store.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.store)
     }
 
     pub(crate) fn set_time(&self, now: i64) {
@@ -113,8 +110,8 @@ impl V2Store {
     ) {
         committed.members.inspect(|members| self.set_members(members));
         match committed.request.and_then(entry::read_for_v2) {
-            Some(Meaning::V2(request)) => drop(self.apply(&request, version)),
-            Some(Meaning::Operation(_, operation)) => self.follow(&operation),
+            Some(LoggedRequest::V2(request)) => drop(self.apply(&request, version)),
+            Some(LoggedRequest::Operation(operation)) => self.follow(&operation),
             _ => {}
         }
     }

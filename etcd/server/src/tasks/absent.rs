@@ -40,7 +40,7 @@ impl Reminder {
 
 /// Warns about each member without a connection, while there is no leader. It never returns.
 pub(super) async fn run(member: &Member) {
-    let node = &member.server.node;
+    let node = &member.node;
     let period = node.config().election_timeout();
     let mut reminder = Reminder::new(period);
     loop {

@@ -55,7 +55,7 @@ fn remaining(member: &Member, term: u64, id: i64) -> Option<(i64, i64)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Host, Values};
+    use crate::config::{Resources, Values};
     use crate::member::propose;
     use crate::member::tests::{listen, only_voter};
     use crate::messages::LeaseGrantRequest;
@@ -67,10 +67,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mut config = only_voter(dir.path());
         (config.tick, config.request_timeout) = (Duration::from_millis(10), 2 * PERIOD);
-        let member = Member::new(listen(config), Values::default().service, &Host::detect());
+        let member = Member::new(listen(config), Values::default().service, &Resources::detect());
         let (store, ids) = (member.store(), [1, 2, 3]);
         let begin_term = || {
-            let now = member.server.node.machine().now();
+            let now = member.node.machine().now();
             store.start_leases(member.status().term, || now, Duration::ZERO);
         };
         for (id, ttl) in [(1, 9000), (2, 9000), (3, 300)] {
@@ -88,6 +88,6 @@ mod tests {
         begin_term();
         let has_more = |id| remaining(&member, member.status().term, id).unwrap().1 > 200;
         assert_eq!(ids.map(has_more), [false, true, true]);
-        member.server.node.stop().await;
+        member.node.stop().await;
     }
 }

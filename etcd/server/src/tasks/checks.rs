@@ -8,7 +8,7 @@ use crate::config::values::upkeep::gates::Gate;
 use crate::error::Error;
 use crate::member::{Member, alarms, leadership};
 use crate::messages::AlarmType;
-use crate::peer::{Others, PeerHash};
+use crate::peer::{CurrentPeers, PeerHash};
 use raftwire::MemberId;
 use raftwire_mvcc::HashKv;
 use thiserror::Error;
@@ -34,7 +34,7 @@ pub(crate) enum InitialCheckError {
 /// before clients are served.
 pub(crate) async fn check_initially(
     member: &Member,
-    others: &Others,
+    others: &CurrentPeers,
 ) -> Result<(), InitialCheckError> {
     let id = member.id;
     // A member that knows of its damage serves no data, and the others may need its vote.
@@ -70,7 +70,7 @@ pub(crate) async fn check_initially(
 }
 
 /// Compares the current hashes of all members regularly, while this member leads.
-pub(super) async fn run_periodic(member: &Member, others: &Others) {
+pub(super) async fn run_periodic(member: &Member, others: &CurrentPeers) {
     let period = member.config.upkeep.corrupt_check_time;
     if period.is_zero() {
         return;
@@ -94,7 +94,7 @@ pub(super) async fn run_periodic(member: &Member, others: &Others) {
 /// Hashes from different compactions cannot be compared, so the check could otherwise blame a healthy member.
 async fn current_hashes(
     member: &Member,
-    others: &Others,
+    others: &CurrentPeers,
 ) -> Result<(HashKv, Vec<PeerHash>), Error> {
     let mut attempts = 1;
     loop {
@@ -107,11 +107,11 @@ async fn current_hashes(
             return Ok((own, hashes));
         }
         attempts += 1;
-        sleep(member.server.node.config().election_timeout()).await;
+        sleep(member.node.config().election_timeout()).await;
     }
 }
 
-async fn check_current(member: &Member, others: &Others) -> Result<(), Error> {
+async fn check_current(member: &Member, others: &CurrentPeers) -> Result<(), Error> {
     let (own, hashes) = current_hashes(member, others).await?;
     warn_of_missing(&hashes);
     // After the read, this member has applied all entries that the others had when they answered.
@@ -143,7 +143,7 @@ async fn check_current(member: &Member, others: &Others) -> Result<(), Error> {
 }
 
 /// Compares the hashes of the last compactions regularly, while this member leads.
-pub(super) async fn run_for_compactions(member: &Member, others: &Others) {
+pub(super) async fn run_for_compactions(member: &Member, others: &CurrentPeers) {
     let config = &member.config.upkeep;
     if !config.gates.is_on(Gate::CompactHashCheck) {
         return;
@@ -173,7 +173,7 @@ pub(super) async fn run_for_compactions(member: &Member, others: &Others) {
 }
 
 /// Returns whether all members have the same hash for a compaction, or `None` if that is unknown.
-async fn check_compaction(member: &Member, others: &Others, revision: i64) -> Option<bool> {
+async fn check_compaction(member: &Member, others: &CurrentPeers, revision: i64) -> Option<bool> {
     let own = member.hash_kv(revision).await.ok()?;
     let hashes = others.peers().hashes(revision, member.timeout).await;
     warn_of_missing(&hashes);

@@ -104,7 +104,7 @@ async fn pace(member: &Member) {
     loop {
         member.store().allow_compacting(count.try_into().unwrap_or(usize::MAX).max(batch));
         if !member.store().is_compacting() {
-            member.server.node.machine().compacting.notified().await;
+            member.node.machine().compacting.notified().await;
         }
         sleep(period).await;
         member.await_unlocked().await;

@@ -4,7 +4,7 @@ mod revoker;
 
 use crate::member::leadership::{confirm_term, led, led_term};
 use crate::member::{Member, leases};
-use crate::peer::{Others, Report};
+use crate::peer::{CurrentPeers, Report};
 use raftwire::MemberId;
 use revoker::Revoker;
 use std::time::Duration;
@@ -40,8 +40,8 @@ const TAKE_PERIOD: Duration = Duration::from_millis(1);
 /// Sorting changes the order of revocations. This limit keeps the delay of a lease at about 0.2 s.
 const SORTED_LEASES: usize = 5000;
 
-pub(super) async fn run(member: &Member, others: &Others) {
-    let node = &member.server.node;
+pub(super) async fn run(member: &Member, others: &CurrentPeers) {
+    let node = &member.node;
     let (machine, store) = (node.machine(), node.machine().store());
     let (mut seen_term, mut timed_term, mut revoker) = (None, None, Revoker::default());
     loop {
@@ -74,7 +74,7 @@ pub(super) async fn run(member: &Member, others: &Others) {
 ///
 /// etcd commits its database after each revocation, and refuses writes if it falls far behind. So in a
 /// cluster with etcd members, the leader uses small batches and waits for those members.
-async fn revoke_expired(member: &Member, others: &Others, term: u64, revoker: &mut Revoker) {
+async fn revoke_expired(member: &Member, others: &CurrentPeers, term: u64, revoker: &mut Revoker) {
     let (mut count_max, mut awaited, mut next) = (ETCD_BATCH, Vec::new(), Vec::new());
     for batch in 0..BATCHES_MAX {
         let pause = sleep(PERIOD);
@@ -110,7 +110,7 @@ async fn revoke_expired(member: &Member, others: &Others, term: u64, revoker: &m
 /// Takes a few leases at a time, because renewals and raft's thread need the same lock.
 async fn take_expired(member: &Member, count_max: usize) -> Vec<i64> {
     // With a later time, the store could return a lease twice.
-    let (now, mut expired) = (member.server.node.machine().now(), Vec::new());
+    let (now, mut expired) = (member.node.machine().now(), Vec::new());
     let mut steps = interval(TAKE_PERIOD);
     steps.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while expired.len() < count_max {
@@ -131,18 +131,18 @@ async fn take_expired(member: &Member, count_max: usize) -> Vec<i64> {
 }
 
 /// Returns the members that are connected, and may run etcd.
-async fn possible_etcds(member: &Member, others: &Others) -> Vec<MemberId> {
+async fn possible_etcds(member: &Member, others: &CurrentPeers) -> Vec<MemberId> {
     let may_be_etcd = |(id, report): &(MemberId, Report)| match report {
         Report::Known(_) => false,
         Report::Lacking => true,
-        Report::Silent => member.server.node.connected_for(*id).is_some(),
+        Report::Silent => member.node.connected_for(*id).is_some(),
     };
     others.reports().await.into_iter().filter(may_be_etcd).map(|(id, _)| id).collect()
 }
 
 /// Waits until a leader has to look at its leases again.
 async fn pause(member: &Member, timed_term: Option<u64>) {
-    let now = member.server.node.machine().now();
+    let now = member.node.machine().now();
     // If the clock of the leases has not started yet, the member tries again soon.
     let next = timed_term.map_or(Some(now), |_| member.store().next_expiry());
     match next.map(|at| at.saturating_sub(now)).filter(|left| *left < 2 * PERIOD_MAX) {

@@ -31,13 +31,13 @@ pub(crate) use checks::{InitialCheckError, check_initially};
 pub(crate) use publish::{publish, publish_again};
 
 use crate::member::{Member, alarms, leadership};
-use crate::peer::Others;
+use crate::peer::CurrentPeers;
 
 /// After so many election timeouts without a leader, streams that require one end, as in etcd.
 const LEADERLESS_ELECTIONS: u32 = 3;
 
 /// Runs all tasks of a member. It never returns.
-pub(crate) async fn run(member: &Member, others: &Others) {
+pub(crate) async fn run(member: &Member, others: &CurrentPeers) {
     if member.is_suspect {
         // Run only these tasks. The others read the damaged data, and could write wrong entries to the log.
         tokio::join!(
@@ -69,7 +69,7 @@ pub(crate) async fn run(member: &Member, others: &Others) {
 async fn monitor_leader(member: &Member) {
     let mut elections = 0_u32;
     loop {
-        member.pause(member.server.node.config().election_timeout()).await;
+        member.pause(member.node.config().election_timeout()).await;
         elections = if leadership::has_leader(member) { 0 } else { elections.saturating_add(1) };
         if elections >= LEADERLESS_ELECTIONS {
             member.leaderless.notify_waiters();

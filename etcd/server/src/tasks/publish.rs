@@ -3,7 +3,7 @@
 use crate::error::Error;
 use crate::member::{self, Member};
 use crate::messages::ClusterMember;
-use crate::peer::{Claim, Others};
+use crate::peer::{Claim, CurrentPeers};
 use crate::state::{
     ClusterMemberAttrSetRequest, ClusterVersion, MemberAttributes, Operation, Proposal, v2_request,
 };
@@ -43,7 +43,7 @@ impl Form {
 /// Tells all members the name and the addresses of this one.
 pub(crate) async fn publish(
     member: &Member,
-    others: &Others,
+    others: &CurrentPeers,
     attributes: MemberAttributes,
 ) -> Result<Form, Error> {
     // A new member learns the version and the other members from the log.
@@ -69,7 +69,7 @@ pub(crate) async fn publish(
 /// Publishes the attributes again if the cluster gets the version 3.4, whose members have skipped the `form`.
 pub(crate) async fn publish_again(
     member: &Member,
-    others: &Others,
+    others: &CurrentPeers,
     attributes: MemberAttributes,
     mut form: Form,
 ) {

@@ -3,8 +3,8 @@
 //! A leader that is only slow stays, as in etcd, because its successor would give all leases their full time again.
 
 use crate::member::Member;
-use crate::member::health::{Limits, Sickness, Signs};
-use crate::peer::{Others, Reason};
+use crate::member::health::{Limits, Measurements, Sickness};
+use crate::peer::{CurrentPeers, Reason};
 use std::time::Duration;
 use tracing::{info, warn};
 
@@ -18,13 +18,14 @@ const SICK_PERIOD: Duration = Duration::from_millis(300);
 /// After this time, the leader no longer expects its database to recover.
 const DEAD_TIME: Duration = Duration::from_secs(30);
 
-pub(super) async fn run(member: &Member, others: &Others) {
-    let (node, health) = (&member.server.node, &member.health);
+pub(super) async fn run(member: &Member, others: &CurrentPeers) {
+    let (node, health) = (&member.node, &member.health);
     let limits = Limits::new(node.config().election_timeout(), member.timeout);
     let mut commit_before = 0;
     loop {
         let (waits, syncs) = (health.disk.waits(), health.disk.syncs().unwrap_or_default());
-        let signs = Signs { waits, since_tick: node.since_tick(), is_log_slow: syncs.is_slow() };
+        let signs =
+            Measurements { waits, since_tick: node.since_tick(), is_log_slow: syncs.is_slow() };
         let before = member.sickness();
         health.advance(|it| it.after_check(signs, limits));
         let condition = health.condition();

@@ -72,7 +72,7 @@ async fn follow_leader(member: &Member) {
     }
     let mut leader = None;
     loop {
-        member.server.node.wait_for(|status| status.leader != leader).await;
+        member.node.wait_for(|status| status.leader != leader).await;
         leader = member.status().leader;
         member.times.note_new_leader();
     }

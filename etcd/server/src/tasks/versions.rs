@@ -7,7 +7,7 @@ mod patches;
 use super::publish::{self, Form};
 use crate::error::Error;
 use crate::member::{Member, decide, leadership, run_blocking};
-use crate::peer::{Claim, Others};
+use crate::peer::{Claim, CurrentPeers};
 use crate::state::{Cluster, ClusterVersion, ClusterVersionSetRequest, Operation, Proposal};
 use raftwire_consensus::Role;
 use std::time::Duration;
@@ -21,7 +21,7 @@ const ASKING_PERIOD: Duration = Duration::from_secs(3);
 /// The shortest time between two checks whether a downgrade has ended.
 const DOWNGRADE_PERIOD_MIN: Duration = Duration::from_millis(100);
 
-pub(super) async fn run(member: &Member, others: &Others) {
+pub(super) async fn run(member: &Member, others: &CurrentPeers) {
     tokio::join!(
         set_version(member, others),
         end_downgrades(member, others),
@@ -33,13 +33,13 @@ pub(super) async fn run(member: &Member, others: &Others) {
 }
 
 /// Sets the version of the cluster while this member leads.
-async fn set_version(member: &Member, others: &Others) {
+async fn set_version(member: &Member, others: &CurrentPeers) {
     let is_final = || {
         let cluster = member.cluster();
         cluster.version == Some(ClusterVersion::NEWEST) && cluster.downgrade.is_none()
     };
     loop {
-        member.server.node.wait_for(|status| status.role == Role::Leader).await;
+        member.node.wait_for(|status| status.role == Role::Leader).await;
         // A new leader may not have applied the last version yet.
         if let Some(term) = leadership::unconfirmed_term(member)
             && !is_final()
@@ -102,7 +102,7 @@ fn next(
 }
 
 /// Ends a downgrade once all members run the older release.
-async fn end_downgrades(member: &Member, others: &Others) {
+async fn end_downgrades(member: &Member, others: &CurrentPeers) {
     let period = member.config.versions.downgrade_check_time;
     while !period.is_zero() {
         member.pause(period.max(DOWNGRADE_PERIOD_MIN)).await;
@@ -129,7 +129,7 @@ async fn confirm(member: &Member) {
 }
 
 /// Holds the version of the cluster until it is clear that this member has not replaced the last etcd of that version.
-async fn hold(member: &Member, others: &Others) {
+async fn hold(member: &Member, others: &CurrentPeers) {
     let mut has_warned = false;
     while member.release.is_holding() {
         if member.read().await.is_ok() {
@@ -160,7 +160,7 @@ fn may_be_last_of(version: ClusterVersion, claims: &[Claim]) -> bool {
 
 /// Makes the directory fit for the release of the cluster's version, after each change of that version.
 async fn migrate(member: &Member) {
-    let node = &member.server.node;
+    let node = &member.node;
     // The snapshot of a restored backup lacks the version, and one of raftwire 0.1.0 the names too.
     let is_read = member.cluster().version.is_some_and(ClusterVersion::has_members_in_snapshot);
     if is_read && node.status().snapshot_index > 0 {
@@ -179,9 +179,9 @@ async fn migrate(member: &Member) {
             node.snapshot_now();
         }
         if cluster.needs_migration() && take_snapshot(member).await.is_ok() {
-            let (server, version) = (member.server.clone(), cluster.version);
+            let (node, version) = (member.node.clone(), cluster.version);
             // After an error of the disk, the next commit ends the member.
-            let migrated = run_blocking(move || server.node.machine().migrate(version)).await;
+            let migrated = run_blocking(move || node.machine().migrate(version)).await;
             if matches!(migrated, Ok(Ok(()))) && !member.cluster().needs_migration() {
                 let version = version.map(|version| version.to_string());
                 info!("new-storage-version" = version, "updated storage version");
@@ -196,7 +196,7 @@ async fn migrate(member: &Member) {
 
 /// Waits until this member has a snapshot of all entries that were committed before the call.
 async fn take_snapshot(member: &Member) -> Result<(), Error> {
-    let node = &member.server.node;
+    let node = &member.node;
     member.read().await?;
     // Use the commit index, because the applied index in the status can be out of date.
     // The second read returns once the member has applied all entries up to that index.

@@ -122,14 +122,14 @@ async fn a_member_with_other_revisions_stops_answering() {
         clients[0].set("a", "1").await.unwrap();
         // The pair is not in the log, so only some members have it. No later write shows the difference.
         for (position, member) in cluster.members.iter().enumerate() {
-            let server = member.server();
-            server.node.read().await.unwrap();
-            let store = server.node.machine().store();
+            let node = member.node();
+            node.read().await.unwrap();
+            let store = node.machine().store();
             if (position == 0) == odd_one_has_more {
                 store.put(&put_request("b", "1")).unwrap();
             }
         }
-        raftwire_testkit::until(|| cluster[1].server().node.machine().store().damage()).await;
+        raftwire_testkit::until(|| cluster[1].node().machine().store().damage()).await;
         assert_eq!(clients[0].range("a", true).await.unwrap_err().code(), Code::Unavailable);
         assert_eq!(clients[1].range("a", true).await.unwrap().count, 1);
     }
@@ -145,7 +145,7 @@ async fn with_simulated_disks() -> (Cluster<Local>, Assembly, FaultDisk) {
     }
     let cluster = cluster.start_all();
     let (assemblies, clients) = serve(&cluster).await;
-    cluster[1].server().node.wait_for(|status| status.leader.is_some()).await;
+    cluster[1].node().wait_for(|status| status.leader.is_some()).await;
     clients[0].set("a", "1").await.unwrap();
     let leader = usize::try_from(cluster.leader()).unwrap() - 1;
     (cluster, assemblies[leader].clone(), disks[leader].clone())
@@ -388,7 +388,7 @@ async fn limits_follow_the_settings() {
 #[tokio::test]
 async fn a_learner_serves_only_its_own_state() {
     let (cluster, clients) = start(|config| config.members[2].is_learner = true).await;
-    cluster[3].server().node.wait_for(|status| status.is_learner()).await;
+    cluster[3].node().wait_for(|status| status.is_learner()).await;
     let learner = &clients[2];
     let errors = [
         learner.set("a", "1").await.unwrap_err(),

@@ -109,14 +109,14 @@ async fn start() -> (Arc<ColdDisk>, [Client; 2], Cluster<Local>, Closed) {
     let (mut cluster, disk) = (Cluster::local(1, |_| {}), Arc::new(ColdDisk::default()));
     cluster[1].disk = disk.clone();
     cluster.start_member(1);
-    let server = cluster[1].server();
+    let node = cluster[1].node();
     let address = listen(cluster[1].assemble()).await;
     let (client, other) = (Client::new(&address), Client::new(&address));
-    until(|| server.node.status().leader).await;
+    until(|| node.status().leader).await;
     for key in ["a", "b", "c", "d", "e", "f", "g", "h"] {
         client.set(key, key.repeat(100_000)).await.unwrap();
     }
-    until(|| (server.node.machine().store().unsaved().0 == 0).then_some(())).await;
+    until(|| (node.machine().store().unsaved().0 == 0).then_some(())).await;
 
     let closed = Closed(disk.gate.clone());
     *disk.gate.closed_by.lock().unwrap() = Some(thread::current().id());

@@ -93,7 +93,7 @@ fn members_catch_up_by_snapshots() {
     check(&cluster, 80);
     // The leader changes several times.
     for id in [1, 2, 3, 1] {
-        cluster[cluster.leader()].server().node.transfer_leader(MemberId(id));
+        cluster[cluster.leader()].node().transfer_leader(MemberId(id));
         put(&cluster, 80, 10);
     }
     check(&cluster, 80);

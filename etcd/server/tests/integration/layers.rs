@@ -110,7 +110,7 @@ const NOT_SIMULATED: &[&str] = &[
     "consensus/src/node/mod.rs",
     "server/src/parts.rs",
     "server/src/client/accept.rs",
-    "server/src/member/server.rs",
+    "server/src/member/node.rs",
     // These files read the settings, discover other members, or implement `raftwire-etcd check`.
     "server/src/config/",
     "server/src/fuzzing.rs",

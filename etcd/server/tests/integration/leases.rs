@@ -9,7 +9,7 @@ use prost::Message;
 use raftwire::transport::{HttpHandler, HttpRequest, HttpResponse, ResponseFuture};
 use raftwire_consensus::{NodeConfig, Role};
 use raftwire_etcd::messages::*;
-use raftwire_etcd::parts::{Assembly, Operation, PeerHandler};
+use raftwire_etcd::parts::{self, Assembly, Operation, PeerHandler};
 use raftwire_memberkit::client::Client;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -70,11 +70,11 @@ fn start_with(configure: impl Fn(&mut NodeConfig)) -> (Cluster<Local>, Arc<PeerP
 }
 
 fn propose(member: &Local, operation: &Operation) {
-    until("a proposal", || wait(member.server().propose(operation.clone())).ok());
+    until("a proposal", || wait(parts::propose(&member.node(), operation.clone())).ok());
 }
 
 fn serve(member: &Local, timeout: Duration) -> Client {
-    wait(async { member.serve(Assembly::with_defaults(member.server(), timeout)).await })
+    wait(async { member.serve(Assembly::with_defaults(member.node(), timeout)).await })
 }
 
 /// Renews leases on one stream. Returns the id and the time to live of each response.
@@ -127,7 +127,7 @@ fn a_leader_that_was_replaced_answers_nothing_from_its_memory() {
     // A member that restarts forgets its leader.
     cluster.stop_member(3);
     cluster.start_member(3);
-    let node = cluster[2].server().node;
+    let node = cluster[2].node();
     until_true("member 2 leads", || {
         node.campaign();
         let has_won = node.wait_for(|status| status.role == Role::Leader);

@@ -4,8 +4,9 @@ use crate::support::{Cluster, Keys, Local, until_true, wait};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use raftwire::MemberId;
+use raftwire_consensus::Node;
 use raftwire_consensus::{NodeConfig, NodeError, ProposeError, ReadError};
-use raftwire_etcd::parts::Server;
+use raftwire_etcd::parts::Applier;
 use raftwire_mvcc::KeyValue;
 use raftwire_testkit::FaultDisk;
 use std::assert_matches;
@@ -34,8 +35,8 @@ fn start_faulty(count: u64, configure: impl Fn(&mut NodeConfig)) -> (Cluster<Loc
     (cluster.start_all().elect(1), faulty)
 }
 
-fn get(server: &Server, key: &str) -> Result<Option<KeyValue>, ReadError> {
-    wait(server.node.read()).map(|_| server.pair(key))
+fn get(node: &Node<Applier>, key: &str) -> Result<Option<KeyValue>, ReadError> {
+    wait(node.read()).map(|_| node.pair(key))
 }
 
 fn key(number: usize) -> Bytes {
@@ -54,19 +55,19 @@ fn steady(config: &mut NodeConfig) {
 #[test]
 fn three_members_agree() {
     let cluster = start(3, steady);
-    let leader = cluster[1].server();
+    let leader = cluster[1].node();
     for number in 0..20 {
         wait(leader.put(key(number % 10), vec![7; 256].into())).unwrap();
     }
     for id in 1..=3 {
-        let value = get(&cluster[id].server(), "key-3").unwrap().unwrap();
+        let value = get(&cluster[id].node(), "key-3").unwrap().unwrap();
         assert_eq!((value.version, value.value.len()), (2, 256));
         // A follower forwards the write to the leader.
         cluster.try_put(id, "mine", "x").unwrap();
     }
     let digest = cluster.assert_equal();
     assert_eq!((digest.keys, digest.versions), (11, 23));
-    assert!(leader.node.syncs() >= 20);
+    assert!(leader.syncs() >= 20);
 }
 
 #[test]
@@ -78,14 +79,14 @@ fn restarts_with_the_data_on_disk() {
     };
     let cluster = start(3, small);
     for number in 0..180 {
-        wait(cluster[1].server().put(key(number), vec![7; 64].into())).unwrap();
+        wait(cluster[1].node().put(key(number), vec![7; 64].into())).unwrap();
     }
     let before = cluster.assert_equal();
     cluster.stop_all();
     let cluster = cluster.start_all();
-    let leader = cluster[cluster.leader()].server();
+    let leader = cluster[cluster.leader()].node();
     // The read returns once the new leader has applied its first entry.
-    wait(leader.node.read()).unwrap();
+    wait(leader.read()).unwrap();
     let after = cluster.assert_equal();
     assert_eq!((before.hash, before.keys, before.versions), (after.hash, after.keys, 180));
     assert!(after.applied > before.applied);
@@ -97,9 +98,9 @@ fn restarts_with_the_data_on_disk() {
 fn the_database_gets_all_writes_when_the_log_fails() {
     // Without a tick, nothing else commits the database.
     let (cluster, faulty) = start_faulty(1, |config| config.tick = Duration::from_secs(3600));
-    let server = cluster[1].server();
-    let index = wait(server.put("a".into(), "x".into())).unwrap();
-    let saved_index = || server.node.machine().store().saved_index().unwrap().0;
+    let node = cluster[1].node();
+    let index = wait(node.put("a".into(), "x".into())).unwrap();
+    let saved_index = || node.machine().store().saved_index().unwrap().0;
     assert_eq!(saved_index(), 0);
     faulty.fail_at(faulty.operations(), ErrorKind::Other);
     assert_eq!(cluster.try_put(1, "b", "x"), Err(ProposeError::Stopped));
@@ -114,16 +115,15 @@ fn a_disk_error_ends_the_member() {
     for kind in [ErrorKind::StorageFull, ErrorKind::Other] {
         let (cluster, faulty) =
             start_faulty(3, |config| config.request_timeout = Duration::from_secs(20));
-        let leader = cluster[1].server();
+        let leader = cluster[1].node();
         cluster.try_put(1, "before", "x").unwrap();
         // The database has nothing to write after this commit, so the fault hits the log.
-        leader.node.machine().store().commit().unwrap();
+        leader.machine().store().commit().unwrap();
 
         faulty.fail_at(faulty.operations(), kind);
         let puts = join_all((0..20).map(|number| leader.put(key(number), "after".into())));
-        let (answers, ended) = wait(async {
-            tokio::join!(puts, timeout(Duration::from_secs(10), leader.node.ended()))
-        });
+        let (answers, ended) =
+            wait(async { tokio::join!(puts, timeout(Duration::from_secs(10), leader.ended())) });
         ended.expect("the member ends within 10 s");
         let why = cluster.ended(1);
         assert_matches!(*why, NodeError::Wal(_));
@@ -134,7 +134,7 @@ fn a_disk_error_ends_the_member() {
             match answer {
                 Err(ProposeError::Stopped) => {}
                 Ok(_) => {
-                    let others = get(&cluster[2].server(), &format!("key-{number}")).unwrap();
+                    let others = get(&cluster[2].node(), &format!("key-{number}")).unwrap();
                     assert!(others.is_some(), "{number} was acknowledged");
                 }
                 other => panic!("{other:?}"),
@@ -165,30 +165,30 @@ fn refuses_the_data_of_another_member() {
 #[test]
 fn a_single_member_leads_and_commits() {
     let cluster = start(1, |_| {});
-    let server = cluster[1].server();
+    let node = cluster[1].node();
     for version in 1..3 {
         cluster.try_put(1, "a", "x").unwrap();
-        assert_eq!(get(&server, "a").unwrap().unwrap().version, version);
+        assert_eq!(get(&node, "a").unwrap().unwrap().version, version);
     }
-    wait(server.delete("a".into())).unwrap();
-    assert_eq!(get(&server, "a").unwrap(), None);
+    wait(node.delete("a".into())).unwrap();
+    assert_eq!(get(&node, "a").unwrap(), None);
     cluster.stop_member(1);
-    assert!(wait(server.node.ended()).is_none());
+    assert!(wait(node.ended()).is_none());
 }
 
 /// The member always has work, but it must still handle ticks and stop on request.
 #[test]
 fn handles_ticks_and_stops_under_load() {
     let cluster = start(1, |config| config.tick = Duration::from_millis(5));
-    let server = cluster[1].server();
+    let node = cluster[1].node();
     let propose = |proposer| {
-        let (server, handle) = (server.clone(), server.node.handle());
-        handle.spawn(async move { while server.put(key(proposer), "x".into()).await.is_ok() {} })
+        let (node, handle) = (node.clone(), node.handle());
+        handle.spawn(async move { while node.put(key(proposer), "x".into()).await.is_ok() {} })
     };
     let load: Vec<_> = (0..64).map(propose).collect();
-    let begun = server.node.ticks();
-    until_true("raft ticks", || server.node.ticks() > begun + 20);
-    let stopped = wait(async { timeout(Duration::from_secs(10), server.node.stop()).await });
+    let begun = node.ticks();
+    until_true("raft ticks", || node.ticks() > begun + 20);
+    let stopped = wait(async { timeout(Duration::from_secs(10), node.stop()).await });
     stopped.expect("the member ends within 10 s");
     load.into_iter().for_each(|proposer| wait(proposer).unwrap());
 }

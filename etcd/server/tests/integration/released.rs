@@ -49,11 +49,11 @@ fn check_three_members(sample: &str) {
     // Members forward requests to the addresses in their databases.
     for Founder { id, urls, .. } in founders {
         let change = MemberChange::Update { id, urls };
-        until("a new address", || wait(cluster[1].server().node.change(change.clone())).ok());
+        until("a new address", || wait(cluster[1].node().change(change.clone())).ok());
     }
     let clients = [1, 2, 3].map(|number| {
-        let server = cluster[number].server();
-        until("a read", || wait(server.node.read()).ok());
+        let node = cluster[number].node();
+        until("a read", || wait(node.read()).ok());
         wait(async { cluster[number].serve(cluster[number].assemble()).await })
     });
     check(sample, &clients);

@@ -75,13 +75,13 @@ async fn cluster_goes_on(tls: Option<Tls>) {
         }
     };
     let cluster = Cluster::local(3, configure).start_all().elect(1);
-    let (server, leader): (_, SocketAddr) =
-        (cluster[1].server(), cluster[1].peer_address().parse().unwrap());
+    let (node, leader): (_, SocketAddr) =
+        (cluster[1].node(), cluster[1].peer_address().parse().unwrap());
 
     let puts = async || {
         let (start, mut count) = (Instant::now(), 0);
         while start.elapsed() < WINDOW {
-            let put = server.put("key".into(), vec![7; 256].into());
+            let put = node.put("key".into(), vec![7; 256].into());
             let put = timeout(Duration::from_secs(5), put).await;
             count += u32::from(put.is_ok_and(|put| put.is_ok()));
         }

@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 use raftwire::transport::PeerUrl;
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::trace::{FollowerTimes, LeaderTimes, Trace as Recorded};
-use raftwire_consensus::{Founder, NodeConfig, Role};
-use raftwire_etcd::parts::Server;
+use raftwire_consensus::{Founder, Node, NodeConfig, Role};
+use raftwire_etcd::parts::{Applier, start_node};
 use raftwire_mvcc::messages::RangeRequest;
 use raftwire_storage::disk::OsDisk;
 
@@ -41,7 +41,7 @@ pub(crate) fn run() -> ExitCode {
 struct Member {
     /// Until the cluster is founded.
     started: Option<(Start, TcpListener)>,
-    server: Option<Server>,
+    node: Option<Node<Applier>>,
     members: usize,
     sampled: Vec<Sampled>,
 }
@@ -53,13 +53,13 @@ impl Member {
             "connect" => self.connect(&request.body()?),
             "campaign" => write(reply, self.campaign()?),
             "run" => {
-                let ran = proposers::run(self.server()?, request.body()?);
+                let ran = proposers::run(self.node()?, request.body()?);
                 let (ran, sampled) = ran.map_err(|error| self.reason(error))?;
                 self.sampled.extend(sampled);
                 write(reply, ran)
             }
             "usage" => {
-                let node = &self.server()?.node;
+                let node = self.node()?;
                 let usage = Usage {
                     consumed: request.consumed,
                     fsyncs: node.syncs(),
@@ -69,13 +69,13 @@ impl Member {
             }
             "check" => write(reply, self.check()?),
             "sample" => {
-                self.server()?.node.sample(request.body::<Sample>()?.every);
+                self.node()?.sample(request.body::<Sample>()?.every);
                 self.sampled.clear();
                 Ok(())
             }
             "trace" => write(reply, self.trace()?),
             "stop" => {
-                if let Some(Server { node }) = self.server.take() {
+                if let Some(node) = self.node.take() {
                     node.handle().block_on(node.stop());
                 }
                 Ok(())
@@ -84,12 +84,12 @@ impl Member {
         }
     }
 
-    fn server(&self) -> Result<&Server, String> {
-        self.server.as_ref().ok_or_else(|| "the cluster is not founded".to_owned())
+    fn node(&self) -> Result<&Node<Applier>, String> {
+        self.node.as_ref().ok_or_else(|| "the cluster is not founded".to_owned())
     }
 
     fn start(&mut self, start: Start) -> Result<Url, String> {
-        if self.started.is_some() || self.server.is_some() {
+        if self.started.is_some() || self.node.is_some() {
             return Err("already started".to_owned());
         }
         let listener = TcpListener::bind("127.0.0.1:0").map_err(|error| error.to_string())?;
@@ -104,15 +104,14 @@ impl Member {
         };
         let config = config(&start, connect)?;
         self.members = config.members.len();
-        let server = Server::start(config, listener, Arc::new(OsDisk::new()));
-        self.server = Some(server.map_err(|error| error.to_string())?);
+        let node = start_node(config, listener, Arc::new(OsDisk::new()));
+        self.node = Some(node.map_err(|error| error.to_string())?);
         Ok(())
     }
 
     /// Campaigns until this member leads and has committed an entry of its term.
     fn campaign(&self) -> Result<Elected, String> {
-        let server = self.server()?;
-        let node = &server.node;
+        let node = self.node()?;
         let began = Instant::now();
         let mut campaigned: Option<Instant> = None;
         while began.elapsed() < CAMPAIGN_TIME_MAX {
@@ -141,7 +140,7 @@ impl Member {
 
     /// Summarises the state. No proposer may run meanwhile.
     fn check(&self) -> Result<Checked, String> {
-        let machine = self.server()?.node.machine();
+        let machine = self.node()?.machine();
         let (applied, store) = (machine.applied_index(), machine.store());
         let hash = format!("{:016x}", store.running_hash(store.revision()).unwrap_or_default());
         let (key, range_end) = ("\0".into(), "\0".into());
@@ -151,7 +150,7 @@ impl Member {
     }
 
     fn trace(&mut self) -> Result<Trace, String> {
-        let Recorded { led, followed, lost, .. } = self.server()?.node.take_trace();
+        let Recorded { led, followed, lost, .. } = self.node()?.take_trace();
         if lost > 0 {
             return Err(format!("{lost} sampled entries were lost"));
         }
@@ -168,7 +167,7 @@ impl Member {
 
     /// Adds why the member ended, if it did.
     fn reason(&self, error: String) -> String {
-        let Some(Server { node }) = &self.server else { return error };
+        let Some(node) = &self.node else { return error };
         let ended = async {
             // It may be about to end.
             tokio::time::timeout(Duration::from_millis(100), node.ended()).await.ok().flatten()

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use hdrhistogram::Histogram;
-use raftwire_etcd::parts::{Operation, Server};
+use raftwire_consensus::Node;
+use raftwire_etcd::parts::{Applier, Operation, propose};
 use raftwire_mvcc::messages::PutRequest;
 use rustix::time::{ClockId, clock_gettime};
 
@@ -44,15 +45,15 @@ struct Load {
 }
 
 /// Runs until the time is up and all operations are done.
-pub(crate) fn run(server: &Server, run: Run) -> Result<(Ran, Vec<Sampled>), String> {
+pub(crate) fn run(node: &Node<Applier>, run: Run) -> Result<(Ran, Vec<Sampled>), String> {
     check(run)?;
-    let load = Arc::new(Load::new(server, run).map_err(|error| error.to_string())?);
+    let load = Arc::new(Load::new(node, run).map_err(|error| error.to_string())?);
     let (done, results) = mpsc::channel();
     let before = Consumed::now();
     for number in 0..run.proposers {
-        let proposer = Proposer::new(server.clone(), load.clone(), number);
+        let proposer = Proposer::new(node.clone(), load.clone(), number);
         let done = done.clone();
-        server.node.handle().spawn(async move {
+        node.handle().spawn(async move {
             // Nobody receives after another proposer failed.
             let _ = done.send(proposer.propose().await);
         });
@@ -90,8 +91,8 @@ fn check(run: Run) -> Result<(), String> {
 }
 
 impl Load {
-    fn new(server: &Server, run: Run) -> io::Result<Self> {
-        let _entered = server.node.handle().enter();
+    fn new(node: &Node<Applier>, run: Run) -> io::Result<Self> {
+        let _entered = node.handle().enter();
         Ok(Self {
             run,
             results: Mutex::new((latencies(), Vec::new())),
@@ -106,7 +107,7 @@ impl Load {
 }
 
 struct Proposer {
-    server: Server,
+    node: Node<Applier>,
     load: Arc<Load>,
     rng: fastrand::Rng,
     key: Bytes,
@@ -114,11 +115,11 @@ struct Proposer {
 }
 
 impl Proposer {
-    fn new(server: Server, load: Arc<Load>, number: u32) -> Self {
+    fn new(node: Node<Applier>, load: Arc<Load>, number: u32) -> Self {
         // Proposers must not put the same keys.
         let mut rng = fastrand::Rng::with_seed(load.run.seed ^ (u64::from(number) << 32));
         let value = std::iter::repeat_with(|| rng.u8(..)).take(load.run.value_bytes).collect();
-        Self { server, load, rng, key: Bytes::from(vec![b'0'; 8]), value }
+        Self { node, load, rng, key: Bytes::from(vec![b'0'; 8]), value }
     }
 
     async fn propose(mut self) -> Result<(), String> {
@@ -141,7 +142,7 @@ impl Proposer {
             let put = Operation::Put(PutRequest { key, value, ..Default::default() });
             // With a rate, the latency includes the time before this call. The phases do not.
             let called = (sample_every != 0).then(monotonic_ns);
-            let index = self.server.propose(put).await.map_err(|error| error.to_string())?;
+            let index = propose(&self.node, put).await.map_err(|error| error.to_string())?;
             ended = Instant::now();
             let returned_ns = called.map_or(0, |_| monotonic_ns());
             let (latencies, sampled) = &mut *load.results();

@@ -306,9 +306,7 @@ pub(crate) fn compact(store: &Store, revision: i64) -> Result<(), Error> {
 }
 
 pub(crate) fn options() -> Options {
-    let mut options = Options::default();
-    options.large_lease_keys = 2;
-    options
+    Options { large_lease_keys: 2, ..Options::default() }
 }
 
 pub(crate) fn database(path: &Path) -> Database {

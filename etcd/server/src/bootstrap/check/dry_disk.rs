@@ -4,12 +4,13 @@
 
 use super::dry_file::DryFile;
 use crate::bootstrap::folders::{check_names, check_rights, nearest};
+use crate::mutex::lock;
 use raftwire_storage::disk::{Disk, DiskError, DiskOperation, File, OsDisk};
 use rustix::fs::Access;
 use rustix::io::Errno;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::{fs, io};
 
 #[derive(Debug, Default)]
@@ -26,12 +27,8 @@ enum Node {
 }
 
 impl DryDisk {
-    fn changed(&self) -> MutexGuard<'_, BTreeMap<PathBuf, Node>> {
-        self.changed.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn node(&self, path: &Path) -> Option<Node> {
-        self.changed().get(&absolute(path)).cloned()
+        lock(&self.changed).get(&absolute(path)).cloned()
     }
 
     fn exists(&self, path: &Path) -> bool {
@@ -49,7 +46,7 @@ impl DryDisk {
             Some(Node::File(_)) => return Err(Errno::NOTDIR.into()),
             Some(Node::Removed) => return Err(Errno::NOENT.into()),
         }
-        self.changed().insert(path, node);
+        lock(&self.changed).insert(path, node);
         Ok(())
     }
 
@@ -70,7 +67,7 @@ impl DryDisk {
             None if !path.is_dir() => {
                 check_rights(path, rights)?;
                 let file = DryFile::new(path, path, Some(fs::File::open(path)?))?;
-                self.changed().insert(absolute(path), Node::File(file.clone()));
+                lock(&self.changed).insert(absolute(path), Node::File(file.clone()));
                 Ok(file)
             }
             _ => Err(Errno::ISDIR.into()),
@@ -110,7 +107,9 @@ impl Disk for DryDisk {
             Some(_) => return Err(failed(DiskOperation::List, dir)(Errno::NOENT.into())),
         };
         let dir = absolute(dir);
-        for (path, node) in self.changed().iter().filter(|(path, _)| path.parent() == Some(&dir)) {
+        for (path, node) in
+            lock(&self.changed).iter().filter(|(path, _)| path.parent() == Some(&dir))
+        {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             names.retain(|other| *other != name);
             if !matches!(node, Node::Removed) {

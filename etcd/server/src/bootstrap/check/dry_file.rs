@@ -1,10 +1,11 @@
 //! A file of the [dry disk](super::dry_disk). It keeps only the pieces that differ from the real file.
 
+use crate::mutex::lock;
 use raftwire_storage::disk::{DiskError, DiskOperation, File};
 use rustix::io::Errno;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::{fs, io};
 
 const PIECE_BYTES: usize = 64 << 10;
@@ -34,10 +35,6 @@ impl DryFile {
         let content = Content { real, real_bytes: length, length, pieces: BTreeMap::new() };
         let content = Arc::new(Mutex::new(content));
         Ok(Self { path: path.to_owned(), neighbour: neighbour.to_owned(), content })
-    }
-
-    fn content(&self) -> MutexGuard<'_, Content> {
-        self.content.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns how many bytes this user may add to the file system, if that is known.
@@ -99,11 +96,11 @@ impl File for DryFile {
     }
 
     fn length(&self) -> Result<u64, DiskError> {
-        Ok(self.content().length)
+        Ok(lock(&self.content).length)
     }
 
     fn read_at(&self, offset: u64, count: usize) -> Result<Vec<u8>, DiskError> {
-        let content = self.content();
+        let content = lock(&self.content);
         let mut bytes = vec![0; between(offset, content.length, count)];
         let read = content.read(&mut bytes, offset);
         read.map(|_| bytes).map_err(|error| DiskError::new(DiskOperation::Read, &self.path, error))
@@ -112,7 +109,7 @@ impl File for DryFile {
     fn write_whole_blocks(&mut self) {}
 
     fn write_at(&mut self, bytes: &[u8], offset: u64) -> Result<(), DiskError> {
-        let written = self.content().write(bytes, offset);
+        let written = lock(&self.content).write(bytes, offset);
         written.map_err(|error| DiskError::new(DiskOperation::Write, &self.path, error))
     }
 
@@ -125,13 +122,13 @@ impl File for DryFile {
     }
 
     fn truncate(&mut self, length: u64) -> Result<(), DiskError> {
-        self.content().truncate(length);
+        lock(&self.content).truncate(length);
         Ok(())
     }
 
     fn allocate(&mut self, length: u64) -> Result<(), DiskError> {
         // A truncation would have freed the room that the real file still has.
-        let real = self.content().real.as_ref().and_then(|real| real.metadata().ok());
+        let real = lock(&self.content).real.as_ref().and_then(|real| real.metadata().ok());
         let needed = length.saturating_sub(real.map_or(0, |real| real.len()));
         if self.room().is_some_and(|room| room < needed) {
             return Err(DiskError::new(DiskOperation::Write, &self.path, Errno::NOSPC.into()));
@@ -146,19 +143,19 @@ impl File for DryFile {
 
 impl raftwire_bolt::File for DryFile {
     fn length(&self) -> io::Result<u64> {
-        Ok(self.content().length)
+        Ok(lock(&self.content).length)
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.content().read(buffer, offset)
+        lock(&self.content).read(buffer, offset)
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.content().write(bytes, offset)
+        lock(&self.content).write(bytes, offset)
     }
 
     fn truncate(&self, length: u64) -> io::Result<()> {
-        self.content().truncate(length);
+        lock(&self.content).truncate(length);
         Ok(())
     }
 

@@ -73,7 +73,7 @@ fn the_check_reads_ahead_unless_a_member_is_running() {
             founds_alone: true,
             is_alone: None,
             is_held,
-            unapplied: Unapplied::default(),
+            unapplied: LogAtStart::default(),
         };
         assert!(check_file(&dir, &dir.database).unwrap().is_some());
         assert!(expected.contains(&read.load(Relaxed)), "{read:?} bytes, held: {is_held}");

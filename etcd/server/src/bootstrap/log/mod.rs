@@ -18,12 +18,13 @@ mod queue;
 
 use crate::config::Settings;
 use crate::config::values::log::LogFormat;
+use crate::mutex::lock;
 use crate::state::Cluster;
 use line::{Fields, Line};
 use output::Outputs;
 use peers::Peers;
 use std::io;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
@@ -80,7 +81,7 @@ impl Log {
 impl<S: Subscriber> Layer<S> for Log {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let (metadata, mut fields) = (event.metadata(), Fields::of(event));
-        let peers = || self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        let peers = || lock(&self.peers);
         let is_repeated = metadata.target() == Cluster::ANNOUNCEMENTS && !peers().learn(&fields);
         if is_repeated || *metadata.level() > self.level {
             return;

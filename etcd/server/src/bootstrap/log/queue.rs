@@ -4,6 +4,7 @@
 //! threads do, so that a crash loses none, until the output stalls.
 
 use super::line::Line;
+use crate::mutex::lock;
 use raftwire_mvcc::is_raft_thread;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -50,7 +51,7 @@ impl Queue {
     }
 
     pub(super) fn push(&self, line: Line) {
-        let (mut progress, bytes) = (self.shared.progress(), line.text.len() as u64);
+        let (mut progress, bytes) = (lock(&self.shared.progress), line.text.len() as u64);
         let is_full = progress.queued_bytes - progress.written_bytes > WAITING_BYTES_MAX as u64;
         if is_full || self.lines.send(line).is_err() {
             progress.dropped += 1;
@@ -61,7 +62,7 @@ impl Queue {
 
     /// Waits briefly until the output has all lines, if this thread may wait.
     pub(super) fn wait(&self) {
-        let progress = self.shared.progress();
+        let progress = lock(&self.shared.progress);
         if !progress.is_stalled && !is_raft_thread() {
             self.shared.wait(progress, WAIT_MAX);
         }
@@ -69,15 +70,11 @@ impl Queue {
 
     /// Waits until the output has all lines, but not for ever.
     pub(super) fn flush(&self) {
-        self.shared.wait(self.shared.progress(), FLUSH_TIME_MAX);
+        self.shared.wait(lock(&self.shared.progress), FLUSH_TIME_MAX);
     }
 }
 
 impl Shared {
-    fn progress(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn wait(&self, progress: MutexGuard<'_, Progress>, time_max: Duration) {
         let end = progress.queued_bytes;
         let waited =
@@ -89,7 +86,7 @@ impl Shared {
     fn run(&self, lines: &Receiver<Line>, mut write: impl FnMut(&Line)) {
         for line in lines {
             write(&line);
-            let mut progress = self.progress();
+            let mut progress = lock(&self.progress);
             progress.written_bytes += line.text.len() as u64;
             self.written.notify_all();
             if progress.written_bytes < progress.queued_bytes {
@@ -132,9 +129,9 @@ mod tests {
                 write(1);
             });
         });
-        assert!(!queue.shared.progress().is_stalled, "raft's thread has waited");
+        assert!(!lock(&queue.shared.progress).is_stalled, "raft's thread has waited");
         [2, WAITING_BYTES_MAX, 3, 4].into_iter().for_each(write);
-        assert_eq!(queue.shared.progress().dropped, 2);
+        assert_eq!(lock(&queue.shared.progress).dropped, 2);
         drop((go_on, queue));
         assert_eq!(lines.iter().collect::<Vec<_>>(), [1, 2, WAITING_BYTES_MAX]);
     }

@@ -12,7 +12,7 @@ use crate::bootstrap::data_dir::snap_dir;
 use crate::bootstrap::roll_call;
 use crate::config::Config;
 use crate::member::Member;
-use crate::peer::{CopyRequest, NoHash, PeerClient, PeerHash, Peers, Running};
+use crate::peer::{CopyRequest, HashAnswer, NoHash, PeerClient, PeerHash, Peers};
 use crate::state::State;
 use futures_util::future::join_all;
 use raftwire::MemberId;
@@ -48,7 +48,7 @@ pub(super) struct Fetcher<'a> {
 /// The hashes of the members at the revision of the copy.
 struct Hashes {
     revision: i64,
-    running: Vec<(MemberId, Running)>,
+    running: Vec<(MemberId, HashAnswer)>,
     of_etcd: Vec<PeerHash>,
 }
 
@@ -98,12 +98,12 @@ impl Fetcher<'_> {
         Err(MendError::NoCopy(refusals.join("; ")))
     }
 
-    async fn own_hash(&self, revision: i64) -> Option<(MemberId, Running)> {
+    async fn own_hash(&self, revision: i64) -> Option<(MemberId, HashAnswer)> {
         let member = self.member?;
         member.read().await.ok()?;
         member.await_unlocked().await;
         let hash = member.store().running_hash(revision);
-        Some((member.id, Running::Hash { hash, revision: None }))
+        Some((member.id, HashAnswer::Hash { hash, revision: None }))
     }
 
     /// Returns the other members that answer. Fails unless a quorum runs.
@@ -177,7 +177,7 @@ impl Fetcher<'_> {
         // Whether each member with a comparable hash agrees.
         let (own, mut agrees) = (store.running_hash(*revision), BTreeMap::new());
         for (id, running) in running {
-            if let Running::Hash { hash, .. } = running {
+            if let HashAnswer::Hash { hash, .. } = running {
                 agrees.insert(id.0, hash.is_some() && *hash == own);
             }
         }
@@ -210,7 +210,7 @@ impl Fetcher<'_> {
 
 async fn ask_hashes(peers: &Peers<'_>, revision: i64) -> Hashes {
     let (running, mut etcd) = (peers.running_hashes(revision).await, peers.clone());
-    etcd.urls.retain(|id, _| running.contains(&(*id, Running::Lacking)));
+    etcd.urls.retain(|id, _| running.contains(&(*id, HashAnswer::Lacking)));
     if !etcd.urls.is_empty() {
         sleep(ETCD_LAG).await;
     }

@@ -107,7 +107,7 @@ impl MendError {
 pub(super) async fn await_copy(config: &Config, assembly: &Assembly) -> Staged {
     let (mut pause, mut logged) = (PAUSE, String::new());
     await_damage(config, &assembly.member).await;
-    let keeps_log = &assembly.member.server.node.machine().keeps_log;
+    let keeps_log = &assembly.member.node.machine().keeps_log;
     // Wait only briefly after a damaged start, because the first attempt has already taken time.
     sleep(if assembly.member.is_suspect { PAUSE / 10 } else { PAUSE }).await;
     loop {
@@ -139,7 +139,7 @@ pub(super) async fn await_copy(config: &Config, assembly: &Assembly) -> Staged {
 pub(super) async fn await_restart(assembly: &Assembly) -> &'static str {
     let Assembly { member, others, .. } = assembly;
     member.health.damaged().await;
-    let flag = &member.server.node.machine().is_snapshot_needed;
+    let flag = &member.node.machine().is_snapshot_needed;
     let needs_snapshot = || flag.swap(false, Ordering::Relaxed);
     // Clear the flag, so that only requests for snapshots from now on count.
     needs_snapshot();
@@ -320,14 +320,15 @@ async fn fetch_while_stopped(
     let request = CopyRequest::new(MemberId(log.owner.member))?;
     let (asked, client) = (request.clone(), &ports.peer_client());
     let _peers = ports.answer_peers(move |call| asked.answer(&call))?;
-    let _probes = ports.answer_sick(Sickness::Damaged)?;
+    let _probes = ports.answer_probes(Some(Sickness::Damaged))?;
     let (owner, commit) = (log.owner, log.commit);
     let fetcher = Fetcher { config, owner, commit, client, request, member: None };
     if can_vote && allowed.is_ok() {
         // A running member needs memory for a second key index to mend itself. It also takes the peers' addresses from its database.
         // If memory is short or those addresses are damaged, fetch the whole copy before the member starts.
         let file_bytes = config.world.disk().open_to_read(&dir.database)?.length()?;
-        let lacks_memory = config.host.memory_bytes.is_some_and(|limit| file_bytes > limit / 4);
+        let lacks_memory =
+            config.resources.memory_bytes.is_some_and(|limit| file_bytes > limit / 4);
         let is_peer = |it: &&MemberJson| it.id != owner.member && !log.has_removed(MemberId(it.id));
         let has_addresses =
             stored.is_some_and(|all| all.iter().filter(is_peer).all(|it| is_logged(it, &known)));

@@ -97,7 +97,7 @@ async fn a_stopped_member_answers_probes_over_tls_and_refuses_http2() {
     let settings = Settings::parse(line.split_whitespace().map(Into::into)).unwrap();
     let ports = Ports::open_stopped(&Config::new(&settings).unwrap(), false).unwrap();
     assert_eq!(ports.waiting.len(), 1, "only the port for metrics is open");
-    let _tasks = ports.answer_sick(Sickness::FullDisk).unwrap();
+    let _tasks = ports.answer_probes(Some(Sickness::FullDisk)).unwrap();
     let mut get = async |protocols: &str, path: &str| {
         client.protocols = protocols.split(' ').map(str::to_owned).collect();
         let socket = TcpStream::connect(&ports.waiting[0].bound.address).await.unwrap();

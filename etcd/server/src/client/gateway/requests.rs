@@ -1,7 +1,7 @@
 //! Finds the requests in a body. They are objects of JSON, with any white space between them.
 
 use super::from_json::from_json;
-use super::session::{Room, Session};
+use super::session::{RequestMemory, Session};
 use crate::client::body::Chunks;
 use crate::client::pressure::{STALL_BYTES, STALL_TIME, unless_in_the_way};
 use crate::error::Error;
@@ -65,7 +65,7 @@ impl Requests {
     }
 
     /// Returns the first request. As in etcd, an empty body is an empty request.
-    pub(super) async fn first(&mut self) -> Result<(Bytes, Option<Room>), Error> {
+    pub(super) async fn first(&mut self) -> Result<(Bytes, Option<RequestMemory>), Error> {
         Ok(self.next(Some(Instant::now() + STALL_TIME)).await?.unwrap_or_default())
     }
 
@@ -81,7 +81,7 @@ impl Requests {
     async fn next(
         &mut self,
         deadline: Option<Instant>,
-    ) -> Result<Option<(Bytes, Option<Room>)>, Error> {
+    ) -> Result<Option<(Bytes, Option<RequestMemory>)>, Error> {
         loop {
             self.rest.advance(self.rest.len() - self.rest.trim_ascii_start().len());
             match self.rest.first().copied() {
@@ -105,7 +105,7 @@ impl Requests {
     }
 
     /// Returns the text of the object that has begun.
-    async fn collect(&mut self) -> Result<(Vec<u8>, Option<Room>), Error> {
+    async fn collect(&mut self) -> Result<(Vec<u8>, Option<RequestMemory>), Error> {
         let (member, max) = (&self.session.gateway.dispatcher.member, self.text_bytes_max());
         let items_max = member.config.txn_ops_max.saturating_mul(ITEMS_PER_OP).max(ITEMS_MAX);
         let (mut text, mut room, mut scanner) = (Vec::new(), None, Scanner::default());

@@ -5,6 +5,7 @@ use crate::client::pressure::Pressure;
 use crate::error::Error;
 use crate::member::Permit;
 use crate::messages::DESCRIPTORS;
+use crate::mutex::lock;
 use crate::service::{Dispatcher, MethodId};
 use crate::state::ClusterVersion;
 use futures_util::future::{BoxFuture, poll_immediate};
@@ -13,7 +14,7 @@ use raftwire_http2::Reserved;
 use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::Poll;
 use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
@@ -79,7 +80,7 @@ impl Gateway {
 }
 
 /// The memory for one long request.
-pub(super) type Room = (Option<Permit>, Reserved);
+pub(super) type RequestMemory = (Option<Permit>, Reserved);
 
 /// The gateway for one connection.
 pub(in crate::client) struct Session {
@@ -118,11 +119,11 @@ impl Session {
         &self,
         call: Option<BoxFuture<'static, ()>>,
     ) -> Option<BoxFuture<'static, ()>> {
-        std::mem::replace(&mut self.upgraded.lock().unwrap_or_else(PoisonError::into_inner), call)
+        std::mem::replace(&mut lock(&self.upgraded), call)
     }
 
     /// Waits for the memory of a long request.
-    pub(super) async fn reserve(&self, bytes: usize) -> Result<Room, Error> {
+    pub(super) async fn reserve(&self, bytes: usize) -> Result<RequestMemory, Error> {
         let _waiting = self.waiting_requests.try_acquire().map_err(|_| Error::NoRoom)?;
         let permits = u32::try_from(bytes).unwrap_or(u32::MAX).min(REQUEST_BYTES_MAX);
         let own = self.request_bytes.clone().acquire_many_owned(permits).await.ok();

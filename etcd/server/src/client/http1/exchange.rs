@@ -1,9 +1,10 @@
 //! Follows the requests of a connection, because `hyper` does not tell whether one is open.
 
+use crate::mutex::lock;
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, ready};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
@@ -38,7 +39,7 @@ pub(super) struct Exchange(Arc<Mutex<State>>);
 
 impl Exchange {
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Records that bytes have arrived.

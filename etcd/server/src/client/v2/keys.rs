@@ -69,7 +69,7 @@ async fn try_answer(call: &mut Call<'_>, key: &[u8]) -> Result<Response<Body>, F
         }
         (response, index)
     };
-    let (commit, term) = v2.member.server.node.with_status(|status| (status.commit, status.term));
+    let (commit, term) = v2.member.node.with_status(|status| (status.commit, status.term));
     let indexes = [(ETCD_INDEX, index), (RAFT_INDEX, commit), (RAFT_TERM, term)];
     response.headers_mut().extend(indexes.map(|(name, number)| (name, number.into())));
     Ok(response)

@@ -5,11 +5,12 @@
 use super::Remote;
 use crate::member::{Member, run_blocking};
 use crate::metrics::WatchLoad;
+use crate::mutex::lock;
 use raftwire_mvcc::WatchStream;
 use std::cmp::Reverse;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tracing::warn;
 
@@ -38,7 +39,7 @@ impl WatchQueues {
     }
 
     pub(crate) fn add(&self, stream: &Arc<WatchStream>, remote: Remote) {
-        self.streams().push(Queue {
+        lock(&self.streams).push(Queue {
             stream: Arc::downgrade(stream),
             remote,
             stalls: Arc::default(),
@@ -46,7 +47,7 @@ impl WatchQueues {
     }
 
     pub(crate) fn load(&self) -> WatchLoad {
-        let (all, mut load) = (self.streams().clone(), WatchLoad::default());
+        let (all, mut load) = (lock(&self.streams).clone(), WatchLoad::default());
         for stream in all.into_iter().filter_map(|queue| queue.stream.upgrade()) {
             let [watches, behind, events] = stream.load().map(|count| count as u64);
             load.streams += 1;
@@ -62,7 +63,7 @@ impl WatchQueues {
         member.store().set_watch_reserve(self.bytes_max);
         loop {
             member.pause(CHECK_PERIOD).await;
-            if !self.streams().is_empty() {
+            if !lock(&self.streams).is_empty() {
                 let this = self.clone();
                 // This fails only when the member stops.
                 let _ = run_blocking(move || this.check()).await;
@@ -72,7 +73,7 @@ impl WatchQueues {
 
     /// Drops the events of the clients that have not read for the longest time, until the others fit into the limit.
     fn check(&self) {
-        let mut streams = self.streams();
+        let mut streams = lock(&self.streams);
         streams.retain(|queue| queue.stream.strong_count() > 0);
         // New streams must not wait for the check.
         let all = streams.clone();
@@ -107,10 +108,6 @@ impl WatchQueues {
                 "clients do not read their watches; they will get their events from the history, unless it is compacted"
             );
         }
-    }
-
-    fn streams(&self) -> MutexGuard<'_, Vec<Queue>> {
-        self.streams.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -245,6 +242,6 @@ mod tests {
             assert_eq!(stream.next().unwrap().unwrap().events.len(), 1);
         }
         queues.check();
-        assert!(queues.streams().is_empty());
+        assert!(lock(&queues.streams).is_empty());
     }
 }

@@ -32,7 +32,7 @@ pub(crate) struct Condition {
 
 /// What one check has measured.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Signs {
+pub(crate) struct Measurements {
     pub(crate) waits: Waits,
     pub(crate) since_tick: Duration,
     pub(crate) is_log_slow: bool,
@@ -52,7 +52,7 @@ impl Limits {
 }
 
 impl Condition {
-    pub(crate) fn after_check(self, signs: Signs, limits: Limits) -> Self {
+    pub(crate) fn after_check(self, signs: Measurements, limits: Limits) -> Self {
         let saw_hang = signs.waits.any >= limits.hang;
         let hangs = self.saw_hang && saw_hang;
         let sickness = match self.sickness {
@@ -101,7 +101,7 @@ mod tests {
             ([0, 0, 9], false, (None, false)),
         ] {
             let [any, database, since_tick] = seconds.map(Duration::from_secs);
-            let signs = Signs { waits: Waits { any, database }, since_tick, is_log_slow };
+            let signs = Measurements { waits: Waits { any, database }, since_tick, is_log_slow };
             assert!(condition.after_damage().after_check(signs, limits).is_damaged());
             condition = condition.after_check(signs, limits);
             assert_eq!((condition.sickness, condition.needs_restart), expected, "{signs:?}");

@@ -4,8 +4,9 @@
 //! block any other member too.
 
 use super::sync_times::SyncTimes;
+use crate::mutex::lock;
 use std::io::ErrorKind;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -56,16 +57,12 @@ impl Operation {
 }
 
 impl DiskWatch {
-    fn activity(&self) -> MutexGuard<'_, Activity> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn run<T>(&self, operation: Operation, work: impl FnOnce() -> T) -> T {
         let begin = Instant::now();
-        self.activity().running.push((operation, begin));
+        lock(&self.0).running.push((operation, begin));
         let result = work();
         let end = Instant::now();
-        let Activity { running, syncs, last_stall, .. } = &mut *self.activity();
+        let Activity { running, syncs, last_stall, .. } = &mut *lock(&self.0);
         if let Some(position) = running.iter().position(|it| *it == (operation, begin)) {
             running.swap_remove(position);
         }
@@ -79,22 +76,22 @@ impl DiskWatch {
     }
 
     pub(super) fn set_database_error(&self, kind: ErrorKind) {
-        self.activity().database_error = Some(kind);
+        lock(&self.0).database_error = Some(kind);
     }
 
     /// Returns the last I/O error of a database file. The store keeps only the text of that error.
     pub(crate) fn database_error(&self) -> Option<ErrorKind> {
-        self.activity().database_error
+        lock(&self.0).database_error
     }
 
     pub(crate) fn has_stalled_lately(&self) -> bool {
         self.waits().any >= STALL
-            || self.activity().last_stall.is_some_and(|end| end.elapsed() < STALL_MEMORY)
+            || lock(&self.0).last_stall.is_some_and(|end| end.elapsed() < STALL_MEMORY)
     }
 
     pub(crate) fn waits(&self) -> Waits {
         let (now, mut waits) = (Instant::now(), Waits::default());
-        for &(operation, begin) in &self.activity().running {
+        for &(operation, begin) in &lock(&self.0).running {
             let waited = (now - begin).saturating_sub(operation.transfer_time());
             waits.any = waits.any.max(waited);
             if operation == Operation::Database {
@@ -107,6 +104,6 @@ impl DiskWatch {
     /// Returns the durations of the log's recent syncs, or `None` if the log was idle.
     pub(crate) fn syncs(&self) -> Option<SyncTimes> {
         let now = Instant::now();
-        self.activity().syncs.at(now)
+        lock(&self.0).syncs.at(now)
     }
 }

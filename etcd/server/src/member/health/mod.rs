@@ -12,7 +12,7 @@ mod disk_watch;
 mod sync_times;
 mod watched;
 
-pub(crate) use condition::{Condition, Limits, Signs};
+pub(crate) use condition::{Condition, Limits, Measurements};
 pub(crate) use disk_watch::DiskWatch;
 pub(crate) use sync_times::SLOW_SYNC;
 

@@ -4,12 +4,13 @@ use super::V2;
 use super::accounts::{ROOT, Role, User, from_json};
 use super::auth::{GUEST, ROLES, Source, USERS, is_name, is_on};
 use crate::auth::login::{self, LOGGED_CHARS_MAX};
+use crate::mutex::lock;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use raftwire_v2::Store;
 use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use tracing::warn;
 
 /// A digest of the last right password on a connection, and of its hash. With it, later requests skip bcrypt.
@@ -72,12 +73,6 @@ impl WatchRight {
     }
 }
 
-impl LastPassword {
-    fn lock(&self) -> MutexGuard<'_, Option<[u8; 32]>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl V2 {
     /// Returns whether the client may see and change users, roles and members.
     pub(crate) async fn is_root(&self, credentials: Credentials<'_>) -> bool {
@@ -123,7 +118,7 @@ impl V2 {
         let digest = Some(
             Sha256::new().chain_update(&user.password).chain_update(password).finalize().into(),
         );
-        let is_known = *credentials.last_password.lock() == digest;
+        let is_known = *lock(&credentials.last_password.0) == digest;
         if !is_known
             && !login::verify(&self.member, password, user.password.as_bytes()).await.ok()?
         {
@@ -131,7 +126,7 @@ impl V2 {
             warn!(user, "incorrect password for the v2 API");
             return None;
         }
-        *credentials.last_password.lock() = digest;
+        *lock(&credentials.last_password.0) = digest;
         Some(user)
     }
 }

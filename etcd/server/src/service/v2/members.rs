@@ -81,14 +81,14 @@ impl V2 {
         let leader = member.shown_status().leader.unwrap_or(MemberId(0));
         let (started, leader_since) = (member.times.started, member.times.leader_since());
         let state = MemberState { name: &name, started, leader, leader_since };
-        go_json(&member.server.node.transport().self_stats(&state))
+        go_json(&member.node.transport().self_stats(&state))
     }
 
     pub(crate) fn leader_stats(&self) -> Result<String, Failure> {
         if !leads(&self.member) {
             return Err(Failure::refused(403, "not current leader"));
         }
-        Ok(go_json(&self.member.server.node.transport().leader_stats()))
+        Ok(go_json(&self.member.node.transport().leader_stats()))
     }
 
     /// Returns the caller for a change of the members.

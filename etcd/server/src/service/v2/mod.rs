@@ -26,7 +26,7 @@ use super::cluster::Cluster;
 use crate::error::Error;
 use crate::member::{Member, propose};
 use crate::peer::LeaderClient;
-use crate::state::{Proposal, Success};
+use crate::state::{Proposal, Reply};
 use pending::Pending;
 use raftwire_v2::{Code, Event, LimitError, Request, Store};
 use std::sync::atomic::AtomicBool;
@@ -94,14 +94,14 @@ impl V2 {
         // etcd's v2 API answers "request timed out" even if the write was never proposed.
         let applied =
             applied.map_err(|it| if it == Error::NeverProposed { Error::Timeout } else { it });
-        let (_, Success::V2(answer)) = applied? else { return Err(Error::UnexpectedReply.into()) };
+        let (_, Reply::V2(answer)) = applied? else { return Err(Error::UnexpectedReply.into()) };
         Ok(answer?)
     }
 
     /// Refuses a write after which the members could have different keys.
     fn check_index(&self, request: &Request) -> Result<(), raftwire_v2::Error> {
         let is_unsafe = request.depends_on_index() && self.store().has_made_up_index();
-        let node = &self.member.server.node;
+        let node = &self.member.node;
         if !is_unsafe || node.with_status(|it| it.voters.len() + it.learners.len()) <= 1 {
             return Ok(());
         }

@@ -67,7 +67,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_write_whose_client_has_left_counts_until_the_timeout() {
-        let (pending, store) = (Pending::new(Duration::from_secs(7)), Store::new());
+        let (pending, store) = (Pending::new(Duration::from_secs(7)), Store::default());
         let request = Request::put("/1/a", "v");
         let bytes = || pending.bytes.load(Ordering::Relaxed);
         pending.admit(&store, &request).unwrap().end();

@@ -47,8 +47,8 @@ impl Log {
     }
 
     fn of_version(text: &str) -> Self {
-        let log = Self::new();
-        log.state.set_bcrypt_cost(4);
+        let mut log = Self::new();
+        log.state.bcrypt_cost = 4;
         log.at("", 0, &version(text), true).unwrap();
         log
     }
@@ -68,7 +68,7 @@ impl Log {
         self.index.set(self.index.get() + 1);
         let entry = [request, &field(100, &header)].concat();
         let answer = apply(&self.state, self.index.get(), &entry, is_awaited).unwrap();
-        answer.map_or(Ok(()), |(_, reply)| Ok(reply.map(drop)?))
+        answer.map_or(Ok(()), |(_, reply)| reply.map(drop))
     }
 }
 
@@ -174,8 +174,8 @@ fn a_token_ends_with_the_password_the_user_or_the_authentication() {
 
 #[test]
 fn hashes_the_plain_password_of_an_old_member() {
-    let log = Log::new();
-    log.state.set_bcrypt_cost(4);
+    let mut log = Log::new();
+    log.state.bcrypt_cost = 4;
     log.by("root", CHANGE_PASSWORD, &[b"ann", b"secret"]).unwrap();
     let hash = log.state.cluster().auth.user(b"ann").unwrap().password.clone();
     assert!(hash.starts_with(b"$2a$04$"));

@@ -6,9 +6,10 @@
 use super::rights::Right;
 use super::rows::Auth;
 use crate::error::Error;
+use crate::mutex::lock;
 use raftwire_mvcc::WatchStream;
 use raftwire_mvcc::messages::WatchCreateRequest;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 /// Replacing a user takes at least three changes: delete the user, add it again, and grant it a role.
 const REPLACEMENT_CHANGES: u64 = 3;
@@ -117,8 +118,4 @@ fn is_gone(name: &[u8], auth: &Auth, skipped: Option<&Auth>) -> bool {
         auth.revision.saturating_sub(old.revision) >= REPLACEMENT_CHANGES
             && old.user(name).is_some_and(|old| old.password != user.password)
     })
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -8,7 +8,7 @@
 //! compacts, or how it got its data.
 
 use crate::member::Member;
-use crate::peer::{Others, Running};
+use crate::peer::{CurrentPeers, HashAnswer};
 use crate::tasks::tally::{Tally, comparable, has_keys};
 use crate::world::Incident;
 use raftwire::MemberId;
@@ -30,7 +30,7 @@ const WHOLE_TIME_MAX: Duration = Duration::from_secs(120);
 const ETCD_HASH_BYTES_MAX: u64 = 8 << 20;
 
 /// Returns when the majority has outvoted this member twice in a row. Returns the revision that differs.
-pub(super) async fn until_outvoted(member: &Member, others: &Others) -> i64 {
+pub(super) async fn until_outvoted(member: &Member, others: &CurrentPeers) -> i64 {
     let tie = Notify::new();
     tokio::select! {
         revision = compare_running(member, others, &tie) => revision,
@@ -39,7 +39,7 @@ pub(super) async fn until_outvoted(member: &Member, others: &Others) -> i64 {
 }
 
 /// Notifies `tie` if members differ, and the members with running hashes are too few to decide.
-async fn compare_running(member: &Member, others: &Others, tie: &Notify) -> i64 {
+async fn compare_running(member: &Member, others: &CurrentPeers, tie: &Notify) -> i64 {
     let mut findings = Findings::default();
     loop {
         member.pause(PERIOD).await;
@@ -65,11 +65,11 @@ enum Answer {
     More,
 }
 
-async fn tally_running(member: &Member, others: &Others, revision: i64) -> Option<Tally> {
+async fn tally_running(member: &Member, others: &CurrentPeers, revision: i64) -> Option<Tally> {
     let own = member.store().running_hash(revision)?;
     let mut answers = Vec::new();
     for (id, running) in others.peers().running_hashes(revision).await {
-        let Running::Hash { hash, revision: current } = running else { continue };
+        let HashAnswer::Hash { hash, revision: current } = running else { continue };
         let is_ahead = || current > Some(member.store().revision());
         // After the read, this member has applied all entries that the other one had when it answered.
         if is_ahead() && member.read().await.is_ok() && is_ahead() {
@@ -85,7 +85,7 @@ async fn tally_running(member: &Member, others: &Others, revision: i64) -> Optio
 /// etcd, or if the running hashes differ without a majority.
 ///
 /// Hashing a large database blocks etcd. So that comparison waits until no member runs etcd, unless the running hashes differ.
-async fn compare_whole(member: &Member, others: &Others, tie: &Notify) -> i64 {
+async fn compare_whole(member: &Member, others: &CurrentPeers, tie: &Notify) -> i64 {
     let (mut findings, mut is_due) = (Findings::default(), !member.store().is_verified());
     let (mut retry, mut has_tie) = (PERIOD, false);
     loop {
@@ -95,10 +95,10 @@ async fn compare_whole(member: &Member, others: &Others, tie: &Notify) -> i64 {
         let answers = others.peers().running_hashes(revision).await;
         member.await_unlocked().await;
         let has = |answer| answers.iter().any(|(_, other)| *other == answer);
-        is_due |= has(Running::Lacking);
+        is_due |= has(HashAnswer::Lacking);
         // A member that does not answer may be one of etcd.
-        let must_retry = !is_due && has(Running::Unknown);
-        let may_pause_etcd = (has(Running::Lacking) || has(Running::Unknown))
+        let must_retry = !is_due && has(HashAnswer::Unknown);
+        let may_pause_etcd = (has(HashAnswer::Lacking) || has(HashAnswer::Unknown))
             && member.store().file_size().1 > ETCD_HASH_BYTES_MAX;
         if is_due
             && (has_tie || !may_pause_etcd)
@@ -121,7 +121,11 @@ async fn compare_whole(member: &Member, others: &Others, tie: &Notify) -> i64 {
 }
 
 /// Returns the tally, and whether it has the hashes of all members.
-async fn tally_whole(member: &Member, others: &Others, revision: i64) -> Option<(Tally, bool)> {
+async fn tally_whole(
+    member: &Member,
+    others: &CurrentPeers,
+    revision: i64,
+) -> Option<(Tally, bool)> {
     let hashes = others.peers().hashes(revision, WHOLE_TIME_MAX).await;
     hashes.iter().find(|(_, hash)| hash.is_ok())?;
     let own = member.hash_kv(revision).await.ok()?;

@@ -12,7 +12,7 @@ mod scrub;
 
 use crate::member::health::{Condition, Sickness};
 use crate::member::{Member, run_blocking};
-use crate::peer::{Others, Reason};
+use crate::peer::{CurrentPeers, Reason};
 use crate::world::Incident;
 use raftwire_consensus::Role;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use tracing::{error, warn};
 /// How often the member looks whether a read has found damage. That read has failed already.
 const POLL: Duration = Duration::from_secs(1);
 
-pub(super) async fn run(member: &Member, others: &Others) {
+pub(super) async fn run(member: &Member, others: &CurrentPeers) {
     let (cause, is_outvoted) = tokio::select! {
         cause = found_by_checksum(member) => (cause, false),
         never = scrub::run(member) => match never {},
@@ -78,8 +78,8 @@ async fn condemn(member: &Member) {
 }
 
 /// Hands the leadership over whenever this member gets it. The member still votes and keeps its log.
-async fn never_lead(member: &Member, others: &Others) {
-    let node = &member.server.node;
+async fn never_lead(member: &Member, others: &CurrentPeers) {
+    let node = &member.node;
     loop {
         node.wait_for(|status| status.role == Role::Leader).await;
         others.hand_over(Reason::Damage).await;

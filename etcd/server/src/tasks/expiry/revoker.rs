@@ -45,7 +45,7 @@ impl Revoker {
         while !ids.is_empty() {
             steps.tick().await;
             (due, waited) = (ids.len().min(due + STEP_LEASES), waited + 1);
-            let count = if member.server.node.with_status(|it| it.applied >= it.last_index) {
+            let count = if member.node.with_status(|it| it.applied >= it.last_index) {
                 // With a slow disk, the log is rarely idle. The leader then proposes larger groups to keep its rate.
                 due.min(GROUP_LEASES).max(due / 2)
             } else if waited == WAITING_STEPS_MAX {
@@ -88,6 +88,6 @@ impl Revoker {
             move |request, out: &mut BytesMut| revoke.encode_entry(request, root.as_ref(), out)
         });
         let options = ProposeOptions { is_urgent: false, term: Some(term) };
-        self.open.push_back((group.len(), member.server.node.propose_group(options, group)));
+        self.open.push_back((group.len(), member.node.propose_group(options, group)));
     }
 }

@@ -1,7 +1,7 @@
 //! Keeps the member at the patch release that the members of etcd run.
 
 use crate::member::{Member, patch, run_blocking};
-use crate::peer::Others;
+use crate::peer::CurrentPeers;
 use crate::state::ClusterVersion;
 use std::time::Duration;
 use tracing::warn;
@@ -11,16 +11,16 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// The same in a cluster of the newest version, whose patch releases check rights alike.
 const NEWEST_PERIOD: Duration = Duration::from_secs(10);
 
-pub(super) async fn follow(member: &Member, others: &Others) {
+pub(super) async fn follow(member: &Member, others: &CurrentPeers) {
     let mut warned = None;
     loop {
         let patches = others.patches().await;
         let (version, own) = (member.cluster().decided_version(), member.state().patch());
         if let Some(chosen) = patches.choose(version, own) {
             if own != Some(chosen) {
-                let server = member.server.clone();
+                let node = member.node.clone();
                 let follow =
-                    move || patch::follow(&server.node.config().dir, server.state(), chosen);
+                    move || patch::follow(&node.config().dir, &node.machine().state, chosen);
                 // This fails only while the program ends.
                 let _ = run_blocking(follow).await;
             }

@@ -49,7 +49,7 @@ fn a_leader_hands_over() {
     // A follower forwards the request to the leader. A leader gives up a transfer after an election
     // timeout, so the test repeats the request.
     until_true("the leadership went on", || {
-        cluster[leader].server().node.transfer_leader(MemberId(second));
+        cluster[leader].node().transfer_leader(MemberId(second));
         cluster.leader() == second
     });
     cluster.put(leader, "key", "value");
@@ -62,7 +62,7 @@ fn a_member_starts_an_election_on_request() {
     let cluster = Cluster::start_local(|config| config.check_quorum = false);
     let follower = cluster.follower();
     until_true("it leads", || {
-        cluster[follower].server().node.campaign();
+        cluster[follower].node().campaign();
         cluster.leader() == follower
     });
 }

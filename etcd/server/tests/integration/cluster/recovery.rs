@@ -69,7 +69,7 @@ fn start_steady() -> Cluster<Local> {
         }
     });
     [1, 3].into_iter().for_each(|id| cluster.start_member(id));
-    let [first, third] = [1, 3].map(|id| cluster[id].server().node);
+    let [first, third] = [1, 3].map(|id| cluster[id].node());
     until_true("member 1 leads", || {
         let can_ask = first.open_streams() == 4 && third.open_streams() == 4;
         let role = first.status().role;

@@ -30,7 +30,7 @@ fn lock<'scope>(scope: &'scope Scope<'scope, '_>, store: &'scope Store) -> impl 
 /// Makes the member commit its store now.
 /// A later commit would wait for the lock that the test holds, and that would block the raft thread.
 fn commit_now(member: &Local) {
-    let node = member.server().node;
+    let node = member.node();
     until_true("a snapshot has all entries", || {
         node.snapshot_now();
         node.with_status(|status| status.snapshot_index == status.last_index)
@@ -71,7 +71,7 @@ fn hold_up<'scope>(
 #[test]
 fn a_backlog_delays_no_renewal_and_hides_no_revocation() {
     let (cluster, at_leader) = start_quietly();
-    let (at_follower, node) = (serve(&cluster[2], LONG), cluster[1].server().node);
+    let (at_follower, node) = (serve(&cluster[2], LONG), cluster[1].node());
     thread::scope(|scope| {
         let _held = hold_up(scope, node.machine().store(), &cluster);
         propose(&cluster[2], &Operation::LeaseRevoke(LeaseRevokeRequest { id: 2 }));
@@ -86,7 +86,7 @@ fn a_backlog_delays_no_renewal_and_hides_no_revocation() {
 #[test]
 fn no_task_and_no_other_call_delays_a_renewal_while_the_store_is_locked() {
     let (cluster, client) = start_quietly();
-    let node = cluster[1].server().node;
+    let node = cluster[1].node();
     let store = node.machine().store();
     let (sender, mut requests) = unbounded_channel();
     sender.send(watch_request("x", 0)).unwrap();
@@ -118,7 +118,7 @@ fn no_task_and_no_other_call_delays_a_renewal_while_the_store_is_locked() {
 #[test]
 fn a_renewal_counts_although_an_earlier_answer_of_its_stream_waits() {
     let (cluster, at_leader) = start_quietly();
-    let (at_follower, node) = (serve(&cluster[2], LONG), cluster[1].server().node);
+    let (at_follower, node) = (serve(&cluster[2], LONG), cluster[1].node());
     let (store, term) = (node.machine().store(), node.status().term);
     let end_of = |id| store.lease_time(term, id, || Duration::ZERO).unwrap().1;
     // The older leases may have extra time from the election, which hides a renewal.
@@ -153,7 +153,7 @@ fn a_renewal_counts_although_an_earlier_answer_of_its_stream_waits() {
 #[test]
 fn forwarded_requests_stop_neither_raft_nor_renewals() {
     let (cluster, _client) = start_quietly();
-    let node = cluster[1].server().node;
+    let node = cluster[1].node();
     let tick = || {
         let before = node.ticks();
         until_true("raft ticks", || node.ticks() > before + 2);

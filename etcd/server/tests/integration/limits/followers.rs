@@ -4,7 +4,7 @@ use crate::support::put_request;
 use prost::Message as _;
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::{ClusterId, MemberId};
-use raftwire_consensus::{Founder, Member, NodeConfig};
+use raftwire_consensus::{Founder, NodeConfig, NodeCore};
 use raftwire_etcd::parts::{Applier, InternalRaftRequest, Operation, RequestHeader};
 use raftwire_storage::disk::{Disk, OsDisk};
 use std::path::Path;
@@ -14,7 +14,7 @@ use tempfile::TempDir;
 const ABSENT: MemberId = MemberId(3);
 
 struct Trio {
-    members: Vec<Member<Applier>>,
+    members: Vec<NodeCore<Applier>>,
     _dir: TempDir,
 }
 
@@ -34,7 +34,7 @@ impl Trio {
             config.wal.segment_bytes = 1 << 20;
             configure(&mut config);
             let open = |dir: &Path| Applier::open(disk.clone(), dir, Default::default());
-            Member::open(config, &Default::default(), open, &disk, 1).unwrap()
+            NodeCore::open(config, &Default::default(), open, &disk, 1).unwrap()
         };
         let mut trio = Self { members: (1..=3).map(open).collect(), _dir: dir };
         trio.settle(None);

@@ -6,9 +6,10 @@ use prost::Message;
 use raftwire::transport::PeerUrl;
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::{
-    ChangeRefused, Founder, MemberChange, NodeConfig, NodeError, ProposeError, ReadError, Status,
+    ChangeRefused, Founder, MemberChange, Node, NodeConfig, NodeError, ProposeError, ReadError,
+    Status,
 };
-use raftwire_etcd::parts::{Assembly, Operation, PeerHandler, Server};
+use raftwire_etcd::parts::{Applier, Assembly, Operation, PeerHandler, propose, start_node};
 use raftwire_memberkit::client::Client;
 use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest, RangeRequest};
 use raftwire_mvcc::{Error, KeyValue};
@@ -28,7 +29,7 @@ pub(crate) struct Local {
     /// Passes the requests of peers to the first assembly that the member serves, if `config` names it.
     pub(crate) handler: PeerHandler,
     // This field comes before the directory, so that the member stops before its files are removed.
-    running: Mutex<Option<Server>>,
+    running: Mutex<Option<Node<Applier>>>,
     port: ReservedPort,
     _dir: TempDir,
 }
@@ -48,20 +49,20 @@ impl Local {
 
     pub(crate) fn try_start(&self) -> Result<(), NodeError> {
         let listener = until("the port is free", || TcpListener::bind(self.port.address()).ok());
-        let server = Server::start(self.config.clone(), listener, self.disk.clone())?;
-        *self.running.lock().unwrap() = Some(server);
+        let node = start_node(self.config.clone(), listener, self.disk.clone())?;
+        *self.running.lock().unwrap() = Some(node);
         Ok(())
     }
 
     #[track_caller]
-    pub(crate) fn server(&self) -> Server {
-        let server = self.running.lock().unwrap().clone();
-        server.expect("the member runs")
+    pub(crate) fn node(&self) -> Node<Applier> {
+        let node = self.running.lock().unwrap().clone();
+        node.expect("the member runs")
     }
 
     /// Returns the other parts of the running member, with the default settings.
     pub(crate) fn assemble(&self) -> Assembly {
-        Assembly::with_defaults(self.server(), self.config.request_timeout)
+        Assembly::with_defaults(self.node(), self.config.request_timeout)
     }
 
     /// Serves clients and peers, and does the work of a leader, on the current runtime.
@@ -101,23 +102,24 @@ pub(crate) trait Keys {
     fn digest(&self) -> Digest;
 }
 
-impl Keys for Server {
+impl Keys for Node<Applier> {
     async fn put(&self, key: Bytes, value: Bytes) -> Result<u64, ProposeError> {
-        self.propose(Operation::Put(PutRequest { key, value, ..Default::default() })).await
+        propose(self, Operation::Put(PutRequest { key, value, ..Default::default() })).await
     }
 
     async fn delete(&self, key: Bytes) -> Result<u64, ProposeError> {
-        self.propose(Operation::DeleteRange(DeleteRangeRequest { key, ..Default::default() })).await
+        propose(self, Operation::DeleteRange(DeleteRangeRequest { key, ..Default::default() }))
+            .await
     }
 
     fn pair(&self, key: &str) -> Option<KeyValue> {
         let request = RangeRequest { key: key.to_owned().into(), ..Default::default() };
-        let pair = self.node.machine().store().range(&request).unwrap().kvs.pop();
+        let pair = self.machine().store().range(&request).unwrap().kvs.pop();
         pair.map(|pair| KeyValue::decode(pair).unwrap())
     }
 
     fn digest(&self) -> Digest {
-        let machine = self.node.machine();
+        let machine = self.machine();
         let (applied, store) = (machine.applied_index(), machine.store());
         let (revision, key, range_end) = (store.revision(), "\0".into(), "\0".into());
         let hash = store.running_hash(revision).unwrap_or_default();
@@ -146,12 +148,12 @@ impl Member for Local {
     }
 
     fn view(&self) -> Option<View> {
-        let Status { id, term, leader, .. } = self.server().node.status();
+        let Status { id, term, leader, .. } = self.node().status();
         Some(View { id: id.0, term, leader: leader.map_or(0, |leader| leader.0) })
     }
 
     fn hand_over(&self, to: u64) {
-        self.server().node.transfer_leader(MemberId(to));
+        self.node().transfer_leader(MemberId(to));
     }
 }
 
@@ -216,9 +218,9 @@ impl Cluster<Local> {
     /// Makes a member the first leader, without waiting for an election timeout.
     pub(crate) fn elect(self, id: u64) -> Self {
         let streams = 4 * (self.members.len() - 1);
-        let is_connected = |member: &Local| member.server().node.open_streams() == streams;
+        let is_connected = |member: &Local| member.node().open_streams() == streams;
         until_true("all streams are open", || self.members.iter().all(is_connected));
-        self[id].server().node.campaign();
+        self[id].node().campaign();
         // Another member may have won an earlier election.
         self.lead(id);
         self
@@ -247,30 +249,30 @@ impl Cluster<Local> {
     }
 
     pub(crate) fn stop_member(&self, id: u64) {
-        let server = self[id].running.lock().unwrap().take();
-        wait(server.expect("the member runs").node.stop());
+        let node = self[id].running.lock().unwrap().take();
+        wait(node.expect("the member runs").stop());
     }
 
     /// Waits until a member has ended by itself. Returns the error.
     #[track_caller]
     pub(crate) fn ended(&self, id: u64) -> Arc<NodeError> {
-        let server = self[id].running.lock().unwrap().take();
-        soon(server.expect("the member runs").node.ended()).expect("an error ended the member")
+        let node = self[id].running.lock().unwrap().take();
+        soon(node.expect("the member runs").ended()).expect("an error ended the member")
     }
 
     pub(crate) fn status(&self, id: u64) -> Status {
-        self[id].server().node.status()
+        self[id].node().status()
     }
 
     pub(crate) fn try_put(&self, id: u64, key: &str, value: &str) -> Result<(), ProposeError> {
         let (key, value) = (key.to_owned().into(), value.to_owned().into());
-        wait(self[id].server().put(key, value)).map(|_| ())
+        wait(self[id].node().put(key, value)).map(|_| ())
     }
 
     /// Deletes a key through a member. Repeats failed requests.
     #[track_caller]
     pub(crate) fn delete(&self, id: u64, key: &'static str) {
-        until("a deletion", || wait(self[id].server().delete(key.into())).ok());
+        until("a deletion", || wait(self[id].node().delete(key.into())).ok());
     }
 
     /// Puts a value through a member. Repeats failed requests, so the put may take effect twice.
@@ -293,8 +295,8 @@ impl Cluster<Local> {
     }
 
     pub(crate) fn try_get(&self, id: u64, key: &str) -> Result<Option<String>, ReadError> {
-        let server = self[id].server();
-        wait(server.node.read())?;
+        let node = self[id].node();
+        wait(node.read())?;
         Ok(self.get_stale(id, key))
     }
 
@@ -306,12 +308,12 @@ impl Cluster<Local> {
 
     /// Reads a key on one member, which may return an old value.
     pub(crate) fn get_stale(&self, id: u64, key: &str) -> Option<String> {
-        let pair = self[id].server().pair(key);
+        let pair = self[id].node().pair(key);
         Some(String::from_utf8(pair?.value.to_vec()).unwrap())
     }
 
     pub(crate) fn try_change(&self, id: u64, change: &MemberChange) -> Result<(), ProposeError> {
-        wait(self[id].server().node.change(change.clone()))
+        wait(self[id].node().change(change.clone()))
     }
 
     /// Changes the membership. Repeats the request while another change is pending.
@@ -341,7 +343,7 @@ impl Cluster<Local> {
     #[track_caller]
     pub(crate) fn assert_equal(&self) -> Digest {
         let ids = self.running();
-        let digest = |id: &u64| self[*id].server().digest();
+        let digest = |id: &u64| self[*id].node().digest();
         let digests = until("all members have applied the same entries", || {
             let last = ids.iter().map(|id| self.status(*id).last_index).max()?;
             let digests: Vec<Digest> = ids.iter().map(digest).collect();

@@ -65,7 +65,6 @@ pub(super) fn observe_milestone(milestone: Milestone) {
         }
         Milestone::InstalledSnapshot => INSTALLED.with(|hosts| hosts.push(host)),
         Milestone::BeginsJob => scheduler::begin_job(),
-        _ => {}
     });
 }
 
