@@ -2,6 +2,7 @@
 //!
 //! Without that, bytes from the network could overflow the stack, or announce an endless list of values that take no bytes.
 
+use crate::format::tagged::bulk;
 use serde::de::{
     DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess, VariantAccess, Visitor,
 };
@@ -16,6 +17,19 @@ pub(super) struct Limited<'a, T>(T, u8, &'a Cell<usize>);
 impl<'a, T> Limited<'a, T> {
     pub(super) const fn new(reader: T, items_left: &'a Cell<usize>) -> Self {
         Self(reader, DEPTH_MAX, items_left)
+    }
+
+    /// Wraps the visitor of a value that is one level deeper.
+    #[inline]
+    fn deeper<V, E: Error>(&self, visitor: V) -> Result<Limited<'a, V>, E> {
+        let left = self.1.checked_sub(1).ok_or_else(|| Error::custom("nested too deeply"))?;
+        Ok(Limited(visitor, left, self.2))
+    }
+
+    #[inline]
+    fn count<E: Error>(&self, items: usize) -> Result<(), E> {
+        self.2.set(self.2.get().checked_sub(items).ok_or_else(|| Error::custom("too many items"))?);
+        Ok(())
     }
 }
 
@@ -36,8 +50,8 @@ macro_rules! nested {
     ($($method:ident($($name:ident: $type:ty),*))*) => {$(
         #[inline]
         fn $method<V: Visitor<'de>>(self, $($name: $type,)* visitor: V) -> Result<V::Value, Self::Error> {
-            let left = self.1.checked_sub(1).ok_or_else(|| Error::custom("nested too deeply"))?;
-            self.0.$method($($name,)* Limited(visitor, left, self.2))
+            let visitor = self.deeper(visitor)?;
+            self.0.$method($($name,)* visitor)
         }
     )*};
 }
@@ -55,12 +69,23 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Limited<'_, D> {
     }
 
     nested! {
-        deserialize_option() deserialize_seq() deserialize_map() deserialize_tuple(len: usize)
+        deserialize_option() deserialize_map() deserialize_tuple(len: usize)
         deserialize_unit_struct(name: &'static str)
         deserialize_newtype_struct(name: &'static str)
         deserialize_tuple_struct(name: &'static str, len: usize)
         deserialize_struct(name: &'static str, fields: Names)
         deserialize_enum(name: &'static str, variants: Names)
+    }
+
+    #[inline]
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Self::Error> {
+        let visitor = self.deeper(visitor)?;
+        // In postcard, a list of bytes has the same encoding as a string of bytes.
+        if bulk::collects_bytes::<V>() {
+            self.0.deserialize_bytes(visitor)
+        } else {
+            self.0.deserialize_seq(visitor)
+        }
     }
 
     fn is_human_readable(&self) -> bool {
@@ -84,6 +109,13 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Limited<'_, V> {
     visits! {
         visit_some(Deserializer) visit_newtype_struct(Deserializer)
         visit_seq(SeqAccess) visit_map(MapAccess) visit_enum(EnumAccess)
+    }
+
+    /// Takes a `Vec<u8>` from `deserialize_seq`. No other method passes bytes to this wrapper.
+    fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<V::Value, E> {
+        // A list counts one more item for its end.
+        self.count(bytes.len() + 1)?;
+        bulk::collected(self.0, bytes.to_vec()).map_err(E::custom)
     }
 
     fn visit_none<E: Error>(self) -> Result<V::Value, E> {
@@ -110,7 +142,7 @@ macro_rules! items {
     ($($method:ident -> $item:ty),*) => {
         $(#[inline]
         fn $method<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<$item, Self::Error> {
-            self.2.set(self.2.get().checked_sub(1).ok_or_else(|| Error::custom("too many items"))?);
+            self.count(1)?;
             self.0.$method(Limited(seed, self.1, self.2))
         })*
 

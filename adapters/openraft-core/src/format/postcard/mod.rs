@@ -1,10 +1,12 @@
 //! The format `Postcard`.
 
+mod byte_lists;
 mod limits;
 
 use super::error::FormatError;
 use super::tagged;
 use super::traits::{BoxError, Check, Format, RoundTrip, Write};
+use byte_lists::ByteLists;
 use bytes::{Bytes, BytesMut};
 use limits::Limited;
 use postcard::{DecodeError, DeserializerError, SerializerError, UnexpectedEnd};
@@ -23,7 +25,6 @@ const FREE_ITEMS: usize = 64 << 10;
 /// It is faster than `Serde` for small commands, because it writes neither names nor types. That has a price:
 /// - All nodes need the same fields in the same order. To change a command, add a variant at the end of its enum.
 /// - A type must not have untagged or tagged enums, `flatten`, `skip_serializing_if` or a `serde_json::Value`.
-/// - A large `Vec<u8>` is slower, because each byte is a value. Use `Bytes`.
 ///
 /// The network refuses to send a value that its type cannot read again, or reads as another value.
 /// A value may be nested 128 levels deep, and a variant with several fields takes two.
@@ -35,7 +36,7 @@ impl<T: Serialize + DeserializeOwned> Format<T> for Postcard {
     const CHECK: Option<Check<T>> = Some(check);
 
     fn encode(value: &T) -> Result<Bytes, BoxError> {
-        postcard::to_vec(value).map(Bytes::from).map_err(explain_writing::<T>)
+        postcard::to_vec(&ByteLists(value)).map(Bytes::from).map_err(explain_writing::<T>)
     }
 
     fn decode(bytes: Bytes) -> Result<T, BoxError> {
@@ -44,7 +45,7 @@ impl<T: Serialize + DeserializeOwned> Format<T> for Postcard {
 }
 
 fn write<T: Serialize>(value: &T, out: &mut BytesMut) -> Result<(), BoxError> {
-    postcard::serialize_with_flavor(value, Appender(out)).map_err(explain_writing::<T>)
+    postcard::serialize_with_flavor(&ByteLists(value), Appender(out)).map_err(explain_writing::<T>)
 }
 
 #[cold]
@@ -141,7 +142,7 @@ mod tests {
     use super::*;
     use crate::format::Coder;
     use serde::Deserialize;
-    use std::collections::HashMap;
+    use std::collections::{BTreeMap, HashMap, VecDeque};
 
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     enum Command {
@@ -167,6 +168,28 @@ mod tests {
         let bytes = coder.for_leader(&command).unwrap();
         assert_eq!(bytes, postcard::to_vec(&command).unwrap());
         assert_eq!(coder.at_leader(bytes).unwrap(), command);
+    }
+
+    #[test]
+    fn lists_of_bytes_are_written_and_read_as_postcard_does() {
+        type Value = (Vec<u8>, Option<Vec<Vec<u8>>>, BTreeMap<Vec<u8>, VecDeque<u8>>, Vec<u16>);
+        let random = &mut fastrand::Rng::with_seed(1);
+        for length in (0..20).chain(120..140).chain([20_000]) {
+            let bytes = Vec::from_iter((0..length).map(|_| random.u8(..)));
+            let map = BTreeMap::from([(bytes.clone(), bytes.clone().into())]);
+            let value: Value = (bytes.clone(), Some(vec![vec![], bytes]), map, vec![300]);
+            let written = Postcard::encode(&value).unwrap();
+            assert_eq!(written, postcard::to_vec(&value).unwrap());
+            assert_eq!(checked(&value), Ok(value));
+            for _ in 0..20 {
+                let mut damaged = written.to_vec();
+                damaged[random.usize(..written.len().min(12))] = random.u8(..);
+                damaged.truncate(random.usize(..4 * written.len()));
+                let theirs = postcard::take_from_bytes::<Value>(&damaged).ok();
+                let theirs = theirs.filter(|(_, rest)| rest.is_empty()).map(|(value, _)| value);
+                assert_eq!(read::<Value>(&damaged).ok(), theirs, "{damaged:?}");
+            }
+        }
     }
 
     #[test]

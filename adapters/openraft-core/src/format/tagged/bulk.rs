@@ -9,19 +9,19 @@ use std::any::TypeId;
 use std::fmt;
 
 #[inline]
-pub(super) fn is_byte<T>() -> bool {
+pub(in crate::format) fn is_byte<T>() -> bool {
     typeid::of::<T>() == TypeId::of::<&u8>() || typeid::of::<T>() == TypeId::of::<u8>()
 }
 
 /// Returns the value of a type that passes [`is_byte`].
 #[inline]
-pub(super) fn byte(value: impl Serialize) -> Result<u8> {
+pub(in crate::format) fn byte(value: impl Serialize) -> Result<u8> {
     value.serialize(OnlyByte).map_err(<Error as ser::Error>::custom)
 }
 
 /// Returns whether `V` is serde's own visitor for a `Vec<u8>`. Another visitor may change the bytes that it collects.
 #[inline]
-pub(super) fn collects_bytes<V>() -> bool {
+pub(in crate::format) fn collects_bytes<V>() -> bool {
     let mut visitor = None;
     let _ = Vec::<u8>::deserialize(VisitorOf(&mut visitor));
     visitor == Some(typeid::of::<V>())
@@ -45,9 +45,21 @@ impl<'de> Deserializer<'de> for VisitorOf<'_> {
     }
 }
 
+/// Returns `bytes` as the value of a visitor that passes [`collects_bytes`].
+#[inline]
+pub(in crate::format) fn collected<'de, V: Visitor<'de>>(
+    visitor: V,
+    bytes: Vec<u8>,
+) -> Result<V::Value> {
+    let mut value = empty(visitor)?;
+    let list = castaway::cast!(&mut value, &mut Vec<u8>);
+    *list.map_err(|_| Error::new("serde has made no Vec<u8>"))? = bytes;
+    Ok(value)
+}
+
 /// Returns what `visitor` makes of an empty list.
 #[inline]
-pub(super) fn empty<'de, V: Visitor<'de>>(visitor: V) -> Result<V::Value> {
+fn empty<'de, V: Visitor<'de>>(visitor: V) -> Result<V::Value> {
     visitor.visit_seq(serde::de::value::SeqDeserializer::new(std::iter::empty::<u8>()))
 }
 

@@ -18,7 +18,7 @@
 //! assert_eq!(format!("{:x}", Serde::encode(&value).unwrap()), "0d0901610c0205ac02040e0e");
 //! ```
 
-mod bulk;
+pub(super) mod bulk;
 mod choice;
 mod digest;
 #[cfg(test)]

@@ -369,11 +369,8 @@ impl<'a> Deserializer<'a> for &mut Reader<'a> {
         if !(bulk::collects_bytes::<V>() && self.skip(LIST)) {
             return self.value(visitor);
         }
-        let (len, mut value) = (self.number()?, bulk::empty(visitor)?);
-        let bytes = castaway::cast!(&mut value, &mut Vec<u8>);
-        *bytes.map_err(|_| Error::new("serde has made no Vec<u8>"))? =
-            self.items(len, |items| items.bytes())?;
-        Ok(value)
+        let len = self.number()?;
+        bulk::collected(visitor, self.items(len, |items| items.bytes())?)
     }
 
     fn deserialize_ignored_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
