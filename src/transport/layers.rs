@@ -3,19 +3,10 @@
 use std::fs;
 use std::path::Path;
 
-/// Each folder may use only those before it.
-const FOLDERS: [&str; 10] = [
-    "report",
-    "protocol",
-    "net",
-    "settings",
-    "handler",
-    "send",
-    "calls",
-    "peer",
-    "connections",
-    "api",
-];
+/// Returns the folders in the order of the table in `mod.rs`. Each may use only those before it.
+fn folders() -> impl Iterator<Item = &'static str> {
+    include_str!("mod.rs").lines().filter_map(|line| words(line.strip_prefix("// | `")?).next())
+}
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|it: char| !it.is_alphanumeric() && it != '_').filter(|it| !it.is_empty())
@@ -29,7 +20,7 @@ fn level(name: &str) -> Option<usize> {
         let (_, names) = path.rsplit_once("::")?;
         words(names).any(|it| it == name).then(|| words(path).next())?
     });
-    FOLDERS.iter().position(|folder| *folder == export.unwrap_or(name))
+    folders().position(|folder| folder == export.unwrap_or(name))
 }
 
 /// Returns the names that the code takes from the root of the transport. Comments and tests do not count.
@@ -60,14 +51,18 @@ fn check(path: &Path, level_max: usize) -> usize {
 #[test]
 fn each_folder_uses_only_earlier_ones() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/transport");
-    let files: usize = (0..).zip(FOLDERS).map(|(at, folder)| check(&root.join(folder), at)).sum();
+    let files: usize = (0..).zip(folders()).map(|(at, folder)| check(&root.join(folder), at)).sum();
     assert!(files > 100, "the test has found the sources");
-    assert_eq!(fs::read_dir(root).unwrap().count(), FOLDERS.len() + 2, "each file has a folder");
+    assert_eq!(
+        fs::read_dir(root).unwrap().count(),
+        folders().count() + 2,
+        "each file has a folder"
+    );
 }
 
 #[test]
 fn finds_a_name_behind_its_export() {
     let names =
         used_names("use crate::transport::{\n    Event, Transport,\n};\n// crate::transport::Dial");
-    assert_eq!(Vec::from_iter(names.iter().map(|it| level(it))), [Some(0), Some(9)]);
+    assert_eq!(Vec::from_iter(names.iter().map(|it| level(it))), [Some(0), level("api")]);
 }

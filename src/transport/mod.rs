@@ -171,49 +171,86 @@
 //
 // | folder | job |
 // |---|---|
-// | `report` | errors, events, statistics and the log |
+// | `report` | errors, events, counters and the log |
 // | `protocol` | URLs, headers, requests and responses, the secret and compression, without sockets |
 // | `net` | sockets, timers, proxies, and HTTP on one connection |
 // | `settings` | the settings, and their checks |
 // | `handler` | what the embedder implements, and the bodies of snapshots |
 // | `send` | the queues of encoded messages, and their writer |
 // | `calls` | the frames and the open calls of one connection |
-// | `peer` | what this member knows about the others, and the way of each message |
-// | `connections` | the tasks that dial, accept, read and write |
-// | `api` | the `Transport`, which starts and stops those tasks |
+// | `peer` | what this member knows about the others, and which connection each message takes |
+// | `context` | the state and the limits that all tasks share |
+// | `dial` | connects to a peer, and finds out who answers there |
+// | `streams` | opens, reads and writes the streams |
+// | `pipeline` | sends and receives messages as requests, while there is no stream |
+// | `snapshots` | sends and receives snapshots |
+// | `call_tasks` | the tasks at both ends of a connection for calls |
+// | `accept` | accepts connections, and passes each request to its folder |
+// | `tasks` | starts and ends the tasks |
+// | `metrics` | exports the counters to Prometheus |
+// | `api` | the methods of `Transport` |
+// | `shared_port` | shares a port with the application's server |
+//
+// | to add | write |
+// |---|---|
+// | a frame of a stream | its encoder and decoder in `crate::codec`. `streams/delivery/handing.rs` handles what arrives |
+// | a frame of a call | its bytes in `calls/frame.rs`, and its cases in `calls/outbox.rs` and `calls/inbox.rs` |
+// | a codec for streams | a variant in `protocol/stream_codec.rs`. The compiler then shows the other places |
+// | a kind of request | its head in `protocol/request.rs`, and an `Endpoint` in `accept/route.rs` |
+// | a metric | a counter in `report/stats.rs`, and a row in `metrics/families.rs` |
+// | an event | a variant in `report/event.rs`, and its line in `report/log.rs` |
+// | a setting | a field, its default and its check in `settings/config.rs` |
+// | a method that only adapters need | a function in `api/internal.rs` |
 
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
+mod accept;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 mod api;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
+mod call_tasks;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub(crate) mod calls;
-mod connections;
+mod context;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
+mod dial;
 mod handler;
 #[cfg(test)]
 mod layers;
+#[cfg(feature = "prometheus")]
+mod metrics;
 mod net;
 mod peer;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
+mod pipeline;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub(crate) mod protocol;
 mod report;
 mod send;
 mod settings;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
+mod shared_port;
+mod snapshots;
+#[cfg_attr(not(test), deny(clippy::indexing_slicing))]
+mod streams;
+mod tasks;
 
 #[doc(inline)]
 pub use crate::axum_server_acceptor;
 #[doc(no_inline)]
 pub use crate::error::Fault;
+pub use accept::Listener;
 pub use api::Transport;
 pub use api::burst::Burst;
 pub use api::by_address::call_address;
-pub use api::driver::Driver;
-#[cfg(feature = "prometheus")]
-pub use api::metrics::Metrics;
-pub use api::shared::{Acceptor, SharedListener};
+#[doc(hidden)]
+pub use api::internal;
 pub use calls::Call;
-pub use connections::accept::Listener;
-pub use connections::snapshot::SentSnapshot;
 pub use handler::group_router::GroupRouter;
 pub use handler::message_handler::{MessageHandler, TransportMessage};
 pub use handler::snapshot_body::SnapshotBody;
 pub use handler::snapshot_reader::SnapshotReader;
+#[cfg(feature = "prometheus")]
+pub use metrics::Metrics;
 pub use net::proxy::Proxies;
 #[doc(hidden)]
 pub use net::proxy::{Dialer, Purpose, Via};
@@ -242,15 +279,14 @@ pub use report::status::PeerStatus;
 pub use settings::cleartext::Cleartext;
 pub use settings::config::{QueueLimits, Redial, SnapshotLimits, Timeouts, TransportConfig};
 pub use settings::http_handler::{HttpHandler, HttpRequest, ResponseFuture};
+pub use shared_port::{Acceptor, SharedListener};
+pub use snapshots::send::SentSnapshot;
+pub use tasks::driver::Driver;
 
-use internal::{Alarm, Commits, Deferral, MemberNames};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// For raftwire's own adapters. These items may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::net::alarm::Alarm;
-    pub use super::peer::outlet::{AppendWay, Outlet, PeerLifetime};
-    pub use super::report::names::MemberNames;
-    pub use super::send::deferral::{Commits, Deferral};
-    pub use super::send::queue::Sending;
+/// Locks a mutex, and ignores poisoning. A panic of the embedder's code must not stop the other tasks.
+#[inline]
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -3,7 +3,6 @@
 //! A burst holds no message. Each one goes into its queue in `send` at once.
 
 use crate::raftpb::RaftMessage;
-use crate::transport::peer::outlet::Outlet;
 use crate::transport::send::Sending;
 use crate::transport::{MessageClass, SendError, Transport};
 use crate::{GroupId, MemberId};
@@ -49,21 +48,6 @@ impl<M: RaftMessage> Burst<'_, M> {
         let unknown = || (0..messages.len()).map(|at| (at, SendError::UnknownPeer)).collect();
         let refused = refused.unwrap_or_else(unknown);
         if refused.is_empty() { Ok(()) } else { Err(refused) }
-    }
-
-    /// Lets an adapter send to one peer. Returns `None` if the peer is unknown.
-    ///
-    /// `send` runs under the lock of a queue, so it must not call the transport or the application.
-    #[doc(hidden)]
-    #[inline]
-    pub fn with_outlet<T>(
-        &self,
-        peer: MemberId,
-        send: impl FnOnce(&mut Outlet<'_>) -> T,
-    ) -> Option<T> {
-        let peers = &self.transport.peers;
-        let peer = peers.receiver(peer)?;
-        Some(send(&mut Outlet::new(peers, &peer)))
     }
 
     /// Returns the transport of this burst.

@@ -1,6 +1,6 @@
 //! A call by a node that has no id yet.
 //!
-//! Calls between members are in `caller.rs`.
+//! Calls between members are in `calls.rs`.
 
 use crate::MemberId;
 use crate::raftpb::Message;

@@ -2,14 +2,13 @@
 //!
 //! `peer/contact` has the states that they change.
 
-use super::tasks::{Phase, TaskState, Tasks};
 use crate::MemberId;
 use crate::transport::peer::Peer;
-use crate::transport::peer::contact::{Membership, Naming, Standing};
+use crate::transport::peer::contact::{Naming, Standing};
 use crate::transport::peer::peers::Peers;
 use crate::transport::send::Close;
+use crate::transport::tasks::{Phase, TaskState, Tasks};
 use crate::transport::{PeerUrl, Transport, TransportError, TransportMessage};
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 use tokio::time::sleep;
@@ -163,34 +162,6 @@ impl<M: TransportMessage> Transport<M> {
     pub fn remove_all_peers(&self) {
         let state = self.tasks.state();
         end(state, self.peers.remove_all(), Close::AtOnce);
-    }
-
-    /// Says whether a membership names `member`. If none does, the transport forgets it once it is silent or unused.
-    ///
-    /// It does not do so at once, because a leader that removes itself needs answers until that change is committed.
-    #[doc(hidden)]
-    pub fn set_named(&self, member: MemberId, is_named: bool) {
-        match is_named {
-            true => drop(self.peers.rename_peer(member)),
-            false => self.peers.rename(member, Naming::Released),
-        }
-    }
-
-    /// Sets whether the streams with `member` stay open while it gets no messages.
-    ///
-    /// With more than six such peers, the transport closes idle streams anyway.
-    #[doc(hidden)]
-    pub fn set_watched(&self, member: MemberId, is_watched: bool) {
-        if let Some(peer) = self.peers.receiver(member) {
-            peer.rest.is_unwatched.store(!is_watched, Ordering::SeqCst);
-        }
-    }
-
-    /// Returns whether `member` is banned by [`remove_peer`](Self::remove_peer).
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_banned(&self, member: MemberId) -> bool {
-        self.peers.membership(member) == Membership::Removed
     }
 }
 

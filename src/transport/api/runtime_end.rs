@@ -2,7 +2,7 @@
 //!
 //! A handler often holds its transport. That cycle would keep the port, and all that the handler holds, for ever.
 
-use super::tasks::Tasks;
+use crate::transport::tasks::Tasks;
 use crate::transport::{Transport, TransportMessage};
 use std::sync::{Arc, Weak};
 

@@ -32,27 +32,4 @@ impl<M> Transport<M> {
     pub fn is_old_peer(&self, peer: MemberId) -> Option<bool> {
         self.peers.receiver(peer).filter(|_| self.peers.detection.is_on())?.contact().is_old()
     }
-
-    /// Like [`is_old_peer`](Self::is_old_peer), but also returns true while the first lookup of the peer's name is slow.
-    ///
-    /// The old network does its own lookup. Raft would time out if the two lookups ran one after the other.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_presumed_old(&self, peer: MemberId) -> Option<bool> {
-        let peer = self.peers.receiver(peer).filter(|_| self.peers.detection.is_on())?;
-        // During a cut, the adapter must give its messages to this transport, which drops them.
-        if peer.is_cut() { Some(false) } else { peer.contact().is_presumed_old() }
-    }
-
-    /// Waits until [`is_presumed_old`](Self::is_presumed_old) differs from `known`, and returns the new value.
-    #[doc(hidden)]
-    pub async fn presumption_changed(&self, peer: MemberId, known: Option<bool>) -> Option<bool> {
-        loop {
-            let changed = self.peers.detection.changed.notified();
-            match self.is_presumed_old(peer) {
-                now if now == known => changed.await,
-                now => return now,
-            }
-        }
-    }
 }

@@ -1,6 +1,6 @@
 //! The embedder's handlers for calls, by name.
 //!
-//! `connections/callee.rs` runs them. Raft's messages go to `handler/message_handler.rs` instead.
+//! `call_tasks/callee.rs` runs them. Raft's messages go to `handler/message_handler.rs` instead.
 
 use super::frame::Status;
 use super::replies::Replies;

@@ -1,6 +1,6 @@
 //! The calls on one connection to a peer. The callers share them with the task of the connection.
 //!
-//! `api/caller.rs` has that task and its socket.
+//! `call_tasks/caller.rs` has that task and its socket.
 //!
 //! The *ordered* calls of a group arrive in the order in which they began. They wait in a [`Sequence`] for the connection, for
 //! room, and for the last piece of an earlier one. They have no future, so a [`Sink`] takes their results.
@@ -11,14 +11,14 @@ use super::inbox::{NoFrame, Received, detach};
 use super::outbox::{BATCH_BYTES, Outbox};
 use super::room::Windows;
 use crate::GroupId;
-use crate::transport::CallErrorKind;
 use crate::transport::ConnectionError::{Cut, Moved, Replaced};
+use crate::transport::{CallErrorKind, lock};
 use bytes::Bytes;
 use rustc_hash::FxHashMap;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::mem::take;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::task::Waker;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
@@ -101,7 +101,7 @@ impl Link {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Makes a call. `may_have_run` is set when this future ends or is dropped.

@@ -9,7 +9,7 @@
 //! All calls to a peer share one connection, which carries no raft message. Both ends always read. So a cancellation
 //! arrives however busy the callee is, and the caller holds back what the callee has no [`Room`] for.
 //!
-//! Raft's messages never take this connection. `api/caller.rs` and `connections/callee.rs` have the tasks of both ends.
+//! Raft's messages never take this connection. `call_tasks/caller.rs` and `call_tasks/callee.rs` have the tasks of both ends.
 
 pub(crate) mod duplex;
 pub(crate) mod frame;

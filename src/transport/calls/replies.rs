@@ -1,15 +1,16 @@
 //! Collects the answers to ordered calls, whose handlers have no task of their own.
 //!
-//! `connections/callee.rs` moves the answers to its outbox.
+//! `call_tasks/callee.rs` moves the answers to its outbox.
 
 use super::frame::{CLASSES, Status, class_of};
 use super::handlers::{Call, encode};
 use super::room::{Backlog, Unwritten};
+use crate::transport::lock;
 use crate::{GroupId, MemberId};
 use bytes::Bytes;
 use rustc_hash::FxHashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -85,7 +86,7 @@ impl Replies {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 

@@ -3,9 +3,10 @@
 //! It only counts. `inbox.rs` allocates the bodies, and not from the pool of the streams.
 
 use super::frame::{LANES, lane_of};
+use crate::transport::lock;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 /// The unit of the windows. A call takes one unit more than its length, for the memory of its task.
@@ -64,7 +65,7 @@ impl Room {
     }
 
     pub(crate) fn backlog(&self, name: Arc<str>) -> Arc<Backlog> {
-        let mut backlogs = self.backlogs.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut backlogs = lock(&self.backlogs);
         backlogs.entry(name).or_default().clone()
     }
 }

@@ -1,6 +1,6 @@
 //! Passes messages and events to a handler for each raft group.
 //!
-//! The frames of groups are in `codec::groups`. `connections/receive/held_groups.rs` holds the messages of a group that is not ready.
+//! The frames of groups are in `codec::groups`. `streams/held_groups.rs` holds the messages of a group that is not ready.
 
 use crate::transport::{Event, MessageClass, MessageHandler, SnapshotReader};
 use crate::{GroupId, MemberId};

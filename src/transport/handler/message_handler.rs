@@ -1,6 +1,6 @@
 //! The trait that the embedder implements to receive messages and events.
 //!
-//! `connections/receive/delivery.rs` and `accept` call it. `group_router.rs` implements it for many groups.
+//! `streams/delivery.rs` and `pipeline/delivery.rs` call it. `group_router.rs` implements it for many groups.
 
 use crate::raftpb::RaftMessage;
 use crate::transport::{Event, MessageClass, SnapshotReader};

@@ -1,6 +1,6 @@
 //! Reads the database that follows a received `MsgSnap`.
 //!
-//! `connections/accept/snapshot_request.rs` reads the message before it, and answers the request.
+//! `snapshots/receive.rs` reads the message before it, and answers the request.
 
 use crate::GroupId;
 use crate::http::{Body, BodyError, BodyErrorKind};

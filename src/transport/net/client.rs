@@ -8,12 +8,12 @@ use crate::http::{Body, HeadLimits, ResponseHead, Step};
 use crate::transport::protocol::identity::{CLUSTER_ID, GREETING};
 use crate::transport::protocol::signature::Signature;
 use crate::transport::protocol::snapshot_part::SNAPSHOT;
-use crate::transport::{BoxSocket, ConnectionError, Via};
+use crate::transport::{BoxSocket, ConnectionError, Via, lock};
 use bytes::{Buf, BytesMut};
 use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
@@ -108,8 +108,7 @@ impl HttpClient {
         if let (Some((head, _)), Some(signature)) = (&parsed, &self.signature)
             && (head.status == 412 || head.headers.get(GREETING).is_some())
         {
-            *signature.lock().unwrap_or_else(PoisonError::into_inner) =
-                Signature::of_response(&head.headers);
+            *lock(signature) = Signature::of_response(&head.headers);
         }
         // The name may have an address of another member or cluster.
         if parsed.as_ref().is_some_and(|(head, _)| head.status == 412) {

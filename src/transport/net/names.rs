@@ -7,13 +7,13 @@
 
 use super::first::{First, first};
 use super::socket::ResolveFuture;
-use crate::transport::{BoxSocket, PeerUrl};
+use crate::transport::{BoxSocket, PeerUrl, lock};
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -83,7 +83,7 @@ impl Drop for Running {
 
 impl Names {
     fn all(&self) -> MutexGuard<'_, Vec<Name>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Returns the addresses of the last lookup of `url`, if there was one.
@@ -153,7 +153,7 @@ impl Name {
     ) -> io::Result<(BoxSocket, SocketAddr)> {
         // Each address can restart the dial only once. So a name with rotating addresses cannot restart it forever.
         let tried = Mutex::new(Vec::new());
-        let tried = || tried.lock().unwrap_or_else(PoisonError::into_inner);
+        let tried = || lock(&tried);
         loop {
             let dial = |address| {
                 tried().push(address);

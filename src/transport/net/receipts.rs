@@ -10,9 +10,10 @@
 use super::progress::ProgressTimeout;
 use super::socket::replace_user_timeout;
 use crate::raftpb::Head;
-use crate::transport::{BoxSocket, StreamKind};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use crate::transport::{BoxSocket, StreamKind, lock};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -65,7 +66,7 @@ struct Confirmed {
 
 impl Receipts {
     fn confirmed(&self) -> MutexGuard<'_, Confirmed> {
-        self.confirmed.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.confirmed)
     }
 
     /// Records that a stream from the peer has opened.

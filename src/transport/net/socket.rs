@@ -1,6 +1,6 @@
 //! The traits for sockets and for dialing, and the TCP options.
 //!
-//! Listeners are in `connections/accept/listener.rs`, proxies in `proxy`, and the handshake in `crate::tls`.
+//! Listeners are in `accept/listener.rs`, proxies in `proxy`, and the handshake in `crate::tls`.
 
 use super::names::Names;
 use crate::transport::{ConnectionError, PeerUrl};

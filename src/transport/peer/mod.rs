@@ -34,12 +34,12 @@ use crate::transport::report::stats::{PeerStats, StreamCounters};
 use crate::transport::send::deferral::PAUSE_AFTER_REQUEST;
 use crate::transport::send::{Close, PipelineLane, SendQueue};
 use crate::transport::settings::own_identity;
-use crate::transport::{PeerUrl, QueueLevel, StreamKind, TransportConfig};
+use crate::transport::{PeerUrl, QueueLevel, StreamKind, TransportConfig, lock};
 use std::ops::Add;
 #[cfg(feature = "etcd-2")]
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 #[cfg(feature = "etcd-2")]
 use tokio::sync::Notify;
 use tokio::sync::oneshot;
@@ -159,12 +159,12 @@ impl Peer {
     }
 
     pub(crate) fn record_request(&self) {
-        *self.last_request.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *lock(&self.last_request) = Some(Instant::now());
     }
 
     /// Whether the peer's appends may be deferred. Returns false if the peer has recently sent a request.
     pub(crate) fn may_defer(&self) -> bool {
-        let last = || *self.last_request.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = || *lock(&self.last_request);
         self.defers_appends && last().is_none_or(|last| last.elapsed() >= PAUSE_AFTER_REQUEST)
     }
 
@@ -253,7 +253,7 @@ impl Peer {
 
     /// Whether a call to the peer is open, or a snapshot is on its way to or from it.
     pub(crate) fn is_busy(&self) -> bool {
-        let link = self.calls.link.lock().unwrap_or_else(PoisonError::into_inner);
+        let link = lock(&self.calls.link);
         link.as_ref().is_some_and(|link| link.is_busy()) || self.has_snapshot()
     }
 

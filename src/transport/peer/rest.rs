@@ -1,13 +1,14 @@
 //! Tells whether a peer gets messages. One that gets none may *rest*: it then has no task and no socket.
 //!
-//! `api/resting.rs` decides which peers rest, and ends and starts their tasks.
+//! `tasks/resting.rs` decides which peers rest, and ends and starts their tasks.
 
 use super::Peer;
-use crate::transport::StreamKind;
+use crate::transport::{StreamKind, lock};
 use std::fmt;
 use std::panic::AssertUnwindSafe;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::task::AbortHandle;
 
@@ -85,7 +86,7 @@ impl Peer {
     /// Retires the connection for calls, if the peer has answered none since the last check.
     pub(crate) fn end_idle_calls(&self) {
         let answered = self.calls.answered.load(SeqCst);
-        let link = self.calls.link.lock().unwrap_or_else(PoisonError::into_inner);
+        let link = lock(&self.calls.link);
         let is_idle = self.rest.answered.swap(answered, SeqCst) == answered;
         if let Some(link) = link.as_ref().filter(|link| is_idle && !link.is_busy()) {
             link.takes_calls(Duration::ZERO);
@@ -93,11 +94,11 @@ impl Peer {
     }
 
     pub(crate) fn add_writer(&self, task: AbortHandle) {
-        self.rest.writers.lock().unwrap_or_else(PoisonError::into_inner).push(task);
+        lock(&self.rest.writers).push(task);
     }
 
     pub(crate) fn end_writers(&self) {
-        let mut writers = self.rest.writers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut writers = lock(&self.rest.writers);
         writers.drain(..).for_each(|task| task.abort());
         self.has_writers.store(false, SeqCst);
     }

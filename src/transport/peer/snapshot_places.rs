@@ -1,6 +1,6 @@
 //! Limits how many snapshots are sent to one peer, and how many wait for a place.
 //!
-//! `connections/snapshot/pacer.rs` limits their rate.
+//! `context/pacer.rs` limits their rate.
 
 use crate::transport::SnapshotLimits;
 use std::sync::Arc;

@@ -2,9 +2,8 @@
 
 use super::Peer;
 use crate::transport::send::SendQueue;
-use crate::transport::{ConnectionError, PeerStatus, QueueLevel, TransportConfig};
+use crate::transport::{ConnectionError, PeerStatus, QueueLevel, TransportConfig, lock};
 use std::ops::Add;
-use std::sync::PoisonError;
 use tokio::time::Instant;
 
 impl Peer {
@@ -31,7 +30,7 @@ impl Peer {
         error: &ConnectionError,
         config: &TransportConfig,
     ) -> Option<String> {
-        let signature = self.signature.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let signature = lock(&self.signature).clone();
         signature.difference(error, Some(self.id), config)
     }
 }

@@ -4,9 +4,9 @@ use super::Peer;
 use super::contact::{Contact, Effects};
 use crate::transport::net::first::{First, first};
 use crate::transport::protocol::identity::Process;
-use crate::transport::{ConnectionError, PeerUrl};
+use crate::transport::{ConnectionError, PeerUrl, lock};
 use std::ops::{Deref, DerefMut};
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -60,7 +60,7 @@ impl Drop for Pending<'_> {
 
 impl Peer {
     pub(crate) fn contact(&self) -> Locked<'_> {
-        let contact = self.contact.lock().unwrap_or_else(PoisonError::into_inner);
+        let contact = lock(&self.contact);
         Locked { contact, pending: Pending(self, Effects::default()) }
     }
 

@@ -12,9 +12,9 @@ use crate::GroupId;
 use crate::raftpb::RaftMessage;
 use crate::transport::report::message_class::{is_peer_message, payload_bytes};
 use crate::transport::send::{Locked, PipelineLane, SendQueue, Sending};
-use crate::transport::{MessageClass, SendError, StreamKind};
+use crate::transport::{MessageClass, SendError, StreamKind, lock};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 /// A connection that can carry messages to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +55,7 @@ impl Route {
     }
 
     pub(super) fn last_way(&self) -> MutexGuard<'_, Way> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.last)
     }
 
     /// Forces the next message onto the slow path, which checks all connections, and whether the peer is cut off or resting.

@@ -1,6 +1,6 @@
 //! The HTTP headers with which members identify themselves, in requests and responses.
 //!
-//! `connections/accept/route.rs` and `protocol/request.rs` check the headers of the other member.
+//! `accept/route.rs` and `protocol/request.rs` check the headers of the other member.
 //!
 //! Source: etcd 3.7.4, `rafthttp/stream.go:586-590`, `util.go:74-77` and `http.go:367-368`.
 //! The headers are the same since 3.4. Names are spelled as Go canonicalises them.

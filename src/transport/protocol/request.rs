@@ -1,6 +1,6 @@
 //! The heads of requests, and the meaning of the responses. Sans-IO.
 //!
-//! `net/client.rs` sends the requests, and `connections/accept/route.rs` is the other side.
+//! `net/client.rs` sends the requests, and `accept/route.rs` is the other side.
 //!
 //! Source: etcd 3.7.4, `rafthttp/stream.go:568-678` (`streamReader.dial`), `pipeline.go:134-176` (`post`) and
 //! `util.go:64-117` (`createPostRequest`, `checkPostResponse`).

@@ -12,7 +12,7 @@
 //! X-Raftwire-Snapshot: 2a 4 e3069283
 //! ```
 //!
-//! `connections/snapshot/parts.rs` sends them, and `connections/accept/snapshot_parts.rs` receives them.
+//! `snapshots/send_parts.rs` sends them, and `snapshots/receive_parts.rs` receives them.
 
 use crate::http::Headers;
 use std::fmt;

@@ -1,6 +1,6 @@
 //! The codecs of the streams.
 //!
-//! This file only names them. `send/encoder.rs` and `connections/receive/decoder.rs` create the encoders and decoders.
+//! This file only names them. `send/encoder.rs` and `streams/decoder.rs` create the encoders and decoders.
 
 use crate::transport::StreamKind;
 

@@ -1,6 +1,6 @@
 //! Counts the messages that did not reach a peer, by class and reason.
 //!
-//! `event.rs` has the reports of these losses, and `api/metrics/mod.rs` exports the counts.
+//! `event.rs` has the reports of these losses, and `metrics/mod.rs` exports the counts.
 
 use crate::MemberId;
 use crate::transport::{MessageClass, SendError};

@@ -1,6 +1,6 @@
 //! The events that the transport reports to its handler.
 //!
-//! `connections/context.rs` emits them, and `log.rs` logs them.
+//! `context/mod.rs` emits them, and `log.rs` logs them.
 
 use crate::transport::{ConnectionError, MessageClass};
 use crate::{GroupId, MemberId};

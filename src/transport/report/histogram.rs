@@ -1,9 +1,9 @@
 //! A histogram of durations.
 //!
-//! It only counts. `api/metrics/mod.rs` converts it for Prometheus.
+//! It only counts. `metrics/mod.rs` converts it for Prometheus.
 
+use crate::transport::lock;
 use std::sync::Mutex;
-use std::sync::PoisonError;
 use std::time::Duration;
 
 /// Counts durations in buckets. The upper bound of each bucket is twice that of the bucket before.
@@ -30,7 +30,7 @@ impl<const BUCKETS: usize> Histogram<BUCKETS> {
     }
 
     pub(crate) fn add(&self, duration: Duration) {
-        let mut durations = self.durations.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut durations = lock(&self.durations);
         let mut bound = self.first_bound;
         for count in &mut durations.buckets {
             if duration <= bound {
@@ -45,7 +45,7 @@ impl<const BUCKETS: usize> Histogram<BUCKETS> {
 
     #[cfg(any(test, feature = "prometheus"))]
     pub(crate) fn durations(&self) -> Durations<BUCKETS> {
-        *self.durations.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.durations)
     }
 }
 

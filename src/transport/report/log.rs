@@ -7,10 +7,10 @@
 use super::event::{Facts, Loudness};
 use super::names::MemberNames;
 use crate::MemberId;
-use crate::transport::{ConnectionError, Direction, Event};
+use crate::transport::{ConnectionError, Direction, Event, lock};
 use std::collections::VecDeque;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 use tokio::time::Instant;
 use tracing::field::display;
@@ -93,8 +93,7 @@ impl EventLog {
             Event::NotAccepted { error } => (None, None, error.to_string()),
             _ => return false,
         };
-        let (mut recent, now) =
-            (self.recent.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let (mut recent, now) = (lock(&self.recent), Instant::now());
         let last = recent.iter().position(|it| it.0 == refusal).and_then(|at| recent.remove(at));
         recent.truncate(RECENT_MAX - 1);
         recent.push_front((refusal, now));
@@ -192,7 +191,7 @@ impl LogLimit {
     /// Returns whether a line may be logged. Logs how many lines the last period dropped.
     fn allow(&self) -> bool {
         let now = Instant::now();
-        let mut current = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = lock(&self.0);
         let last = current.filter(|period| now - period.start >= PERIOD);
         let period = match &mut *current {
             Some(period) if last.is_none() => period,

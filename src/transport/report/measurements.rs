@@ -1,9 +1,9 @@
 //! What the probes of a peer have measured.
 
 use super::histogram::Histogram;
-use crate::transport::ConnectionError;
+use crate::transport::{ConnectionError, lock};
 use jiff::SignedDuration;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 /// What the probes of a peer have measured.
@@ -44,17 +44,17 @@ impl Default for Measurements {
 
 impl Measurements {
     pub(crate) fn stats(&self) -> ProbeStats {
-        *self.stats.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.stats)
     }
 
     #[cfg(feature = "serde")]
     pub(crate) fn latency(&self) -> crate::transport::LatencyStats {
-        *self.latency.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.latency)
     }
 
     /// Adds the result of a probe. Returns the statistics before it.
     pub(crate) fn add(&self, result: Result<Measurement, &ConnectionError>) -> ProbeStats {
-        let mut stats = self.stats.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stats = lock(&self.stats);
         let before = *stats;
         stats.is_failing = result.is_err();
         if let Ok(Measurement { round_trip, clock_ahead }) = result {
@@ -63,7 +63,7 @@ impl Measurements {
             stats.clock_ahead_us = i64::try_from(clock_ahead.as_micros()).unwrap_or(i64::MAX);
             self.round_trips.add(round_trip);
             #[cfg(feature = "serde")]
-            self.latency.lock().unwrap_or_else(PoisonError::into_inner).add(round_trip);
+            lock(&self.latency).add(round_trip);
         }
         before
     }

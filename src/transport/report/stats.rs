@@ -1,12 +1,12 @@
 //! The counters of streams, and the statistics that the embedder can read.
 //!
-//! `api/metrics/mod.rs` and `json_stats.rs` export them. Snapshots have their counters in `snapshot_counters.rs`.
+//! `metrics/mod.rs` and `json_stats.rs` export them. Snapshots have their counters in `snapshot_counters.rs`.
 
 use crate::MemberId;
-use crate::transport::{ProbeStats, SnapshotStats, StreamKind};
+use crate::transport::{ProbeStats, SnapshotStats, StreamKind, lock};
 use std::ops::Add;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 /// The counters of one stream kind of a peer, in both directions.
@@ -61,13 +61,13 @@ impl StreamCounters {
 
     /// Records since when the writer waits for the socket, or that it does not wait any more.
     pub(crate) fn blocked_since(&self, since: Option<tokio::time::Instant>) {
-        *self.blocked_since.lock().unwrap_or_else(PoisonError::into_inner) = since;
+        *lock(&self.blocked_since) = since;
     }
 
     /// Returns how long the writer has waited for the socket to accept the oldest batch.
     #[cfg(feature = "prometheus")]
     pub(crate) fn blocked_for(&self) -> std::time::Duration {
-        let since = *self.blocked_since.lock().unwrap_or_else(PoisonError::into_inner);
+        let since = *lock(&self.blocked_since);
         since.map(|since| since.elapsed()).unwrap_or_default()
     }
 

@@ -6,9 +6,9 @@
 //!
 //! Each adapter finds the stragglers of its raft. See [`defers_appends`](crate::transport::TransportConfig::defers_appends).
 //!
-//! This file holds no message. The appends wait in their queue; see `send/queue/timing.rs`.
+//! This file holds no message. The appends wait in their queue; see `queue/locked.rs`.
 
-use crate::transport::Alarm;
+use crate::transport::net::alarm::Alarm;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::Instant;

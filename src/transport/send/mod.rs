@@ -8,7 +8,7 @@
 //! Transport::send_snapshot ──▶ SnapshotRequest ──▶ a connection for this snapshot only
 //! ```
 //!
-//! `peer/ways.rs` chooses the way of a message, and `connections` has the tasks that post messages and snapshots.
+//! `peer/ways.rs` chooses the way of a message, and `pipeline` and `snapshots` have the tasks that post.
 
 pub(crate) mod batch;
 pub(crate) mod deferral;

@@ -3,7 +3,7 @@
 //! The writer passes a whole batch to the socket in one `write` call, or in one `writev` call if payloads are
 //! queued by reference. Messages that are sent during the call form the next batch.
 //!
-//! The writer does not encode messages or dial. `queue.rs` has the batches, and `accept` or `receive` passes it the connection.
+//! The writer does not encode messages or dial. `queue.rs` has the batches, and `streams` passes it the connection.
 //!
 //! Source: etcd 3.7.4, `rafthttp/stream.go:159-308` (`streamWriter.run`). Line 168 has the period of link heartbeats.
 

@@ -3,13 +3,13 @@
 //! The settings of the pool are in `buf`, and those of TLS in `tls`.
 
 use crate::buf::Pool;
-use crate::codec;
 use crate::http::HeadLimits;
 use crate::raftpb::Dialect;
+use crate::transport::report::names::MemberNames;
 use crate::transport::{
     Cleartext, Dial, HttpHandler, PeerUrl, Proxies, SocketOptions, TransportError, Version,
 };
-use crate::{ClusterId, MemberId};
+use crate::{ClusterId, MemberId, codec};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -133,7 +133,7 @@ pub struct TransportConfig {
     pub http_handler: Option<Arc<dyn HttpHandler>>,
     /// The application's ids of the members. The adapters set it.
     #[doc(hidden)]
-    pub names: crate::transport::MemberNames,
+    pub names: MemberNames,
     /// Whether the transport exists only for [`call_address`](crate::transport::call_address).
     #[cfg_attr(not(feature = "tracing"), allow(dead_code, reason = "only the log needs it"))]
     pub(crate) is_for_one_call: bool,
@@ -174,7 +174,7 @@ impl TransportConfig {
             head: HeadLimits::default(),
             connections_max: 256,
             http_handler: None,
-            names: crate::transport::MemberNames::default(),
+            names: MemberNames::default(),
             is_for_one_call: false,
         }
     }

@@ -1,6 +1,6 @@
 //! The trait that the embedder implements to answer other requests on the peer port.
 //!
-//! The paths of raft never reach it: `connections/accept/route.rs` takes those first.
+//! The paths of raft never reach it: `accept/route.rs` takes those first.
 
 use crate::http::RequestHead;
 use crate::transport::HttpResponse;

@@ -1,6 +1,6 @@
 //! All that this member believes about one other member. Sans-IO: no socket, no lock, and the time is an argument.
 //!
-//! The embedder names the member and its addresses. The tasks in `connections` report what their dials and streams find.
+//! The embedder names the member and its addresses. The tasks report what their dials and streams find.
 //! They ask here where and when to dial, and whom to admit.
 //!
 //! | state | means | is dialed | may open streams | ends when |
@@ -12,7 +12,7 @@
 //! | unnamed | a peer that no membership names | always | yes | it is silent for 5 s, or unused for a minute: forgotten |
 //! | banned | the embedder has removed it | never | no, it gets 410 | the embedder adds or forgets it |
 //!
-//! A peer that gets no messages may rest, and is not dialed meanwhile. `api/resting.rs` has those rules.
+//! A peer that gets no messages may rest, and is not dialed meanwhile. `tasks/resting.rs` has those rules.
 //!
 //! In each state but the first and the last, the member also has:
 //!

@@ -16,7 +16,7 @@
 //! 01 0000000a 28b52ffd0040 1a000000
 //! ```
 //!
-//! `send/packing.rs` and `connections/receive/unpacking.rs` connect this to the streams.
+//! `send/packing.rs` and `streams/unpacking.rs` connect this to the streams.
 
 mod backoff;
 mod packer;

@@ -2,7 +2,7 @@
 //!
 //! Each part is a separate zstd frame, because it may be sent again on a new connection.
 //!
-//! `connections/snapshot/parts.rs` sends the parts, and `connections/accept/snapshot_parts.rs` receives them.
+//! `snapshots/send_parts.rs` sends the parts, and `snapshots/receive_parts.rs` receives them.
 
 use super::LEVEL;
 use super::backoff::Backoff;

@@ -2,7 +2,7 @@
 //!
 //! The caller asks for the bytes piece by piece. So a pack that expands to many bytes takes no more memory than another one.
 //!
-//! `connections/receive/unpacking.rs` and `connections/accept/message_request.rs` supply the packs.
+//! `streams/unpacking.rs` and `pipeline/receiver.rs` supply the packs.
 
 use super::{
     COMPRESSED, COMPRESSED_BYTES_MAX, PLAIN_BYTES_MAX, PREFIX_BYTES, STATE_BYTES, STORED,

@@ -15,10 +15,11 @@ pub(crate) use gate::{Gate, Verdict};
 pub(crate) use prover::Prover;
 
 use crate::ClusterId;
+use crate::transport::lock;
 use scram::Keys;
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// Names the proof of a connection, in each later request on it.
 ///
@@ -99,7 +100,7 @@ impl fmt::Debug for Secret {
 impl Value {
     /// Holds the lock while it derives the keys, so that concurrent calls do not repeat that work.
     fn keys(&self, salt: &[u8]) -> Keys {
-        let mut keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut keys = lock(&self.keys);
         if keys.len() > CLUSTERS_MAX {
             keys.clear();
         }

@@ -1,0 +1,239 @@
+//! For raftwire's own adapters, tools and tests. These items may change in any release.
+
+use crate::error::EncodeErrorKind::{Entries, Limit};
+use crate::raftpb::RaftMessage;
+use crate::transport::calls::Call;
+use crate::transport::calls::handlers::Handler;
+use crate::transport::calls::link::{ORDERED, Ordered, Sink};
+use crate::transport::peer::contact::{Membership, Naming, circumstances};
+use crate::transport::report::call_error::{CallError, CallErrorKind, Texts};
+use crate::transport::send::PipelineLane;
+use crate::transport::{
+    Burst, ConnectionError, QueueLimits, SendError, SnapshotLimits, StreamKind, Transport,
+    TransportConfig, TransportMessage, lock,
+};
+use crate::{GroupId, MemberId};
+use bytes::Bytes;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+
+pub use crate::transport::net::alarm::Alarm;
+pub use crate::transport::net::proxy::{Dialer, Purpose, Via};
+pub use crate::transport::peer::outlet::{AppendWay, Outlet, PeerLifetime};
+#[cfg(feature = "compression")]
+pub use crate::transport::protocol::compression::Unpacker;
+pub use crate::transport::report::names::MemberNames;
+pub use crate::transport::send::deferral::{Commits, Deferral};
+pub use crate::transport::send::queue::Sending;
+
+#[doc(hidden)]
+impl<M> Transport<M> {
+    /// Returns the settings, for the adapters.
+    #[must_use]
+    pub fn config(&self) -> &TransportConfig {
+        &self.config
+    }
+
+    /// Returns whether a peer is still reading appends that this member has sent.
+    ///
+    /// This covers appends in HTTP requests, and the first `written_bytes` of the stream.
+    #[must_use]
+    pub fn is_reading_appends(&self, peer: MemberId, written_bytes: u64) -> bool {
+        let within = self.config.timeouts.write;
+        self.peers.find(peer).is_some_and(|it| {
+            let has_posted = it.pipeline(PipelineLane::Append).level().bytes > 0;
+            it.receipts.is_reading_appends(written_bytes, within)
+                || (has_posted && it.receipts.is_reading_posts(within))
+        })
+    }
+
+    /// Returns whether a heartbeat would be sent at once. Without a stream, it waits one round trip for each earlier heartbeat.
+    #[must_use]
+    pub fn is_ready_for_heartbeat(&self, peer: MemberId) -> bool {
+        self.peers.find(peer).is_some_and(|it| {
+            let lane = it.pipeline(PipelineLane::Control);
+            it.queue(StreamKind::Message).is_open() || lane.is_open() && lane.level().messages == 0
+        })
+    }
+
+    /// Returns whether the appends to a peer may be deferred while it is a straggler.
+    #[must_use]
+    pub fn may_defer(&self, peer: MemberId) -> bool {
+        self.peers.find(peer).is_some_and(|peer| peer.may_defer())
+    }
+
+    /// Returns the text of `error` with the peer, and with the size and the setting of a limit.
+    #[must_use]
+    pub fn explain(&self, peer: MemberId, error: SendError) -> String {
+        let advice = match error {
+            SendError::QueueFull => {
+                let QueueLimits { messages_max, bytes_max } = self.config.queue;
+                let SnapshotLimits { sending_max, waiting_bytes_max, .. } =
+                    self.config.snapshot_limits;
+                format!(
+                    ": the limit is {messages_max} messages or {bytes_max} bytes (TransportConfig::queue), \
+                     and {sending_max} snapshots with {waiting_bytes_max} bytes of waiting ones (snapshot_limits)"
+                )
+            }
+            SendError::Encode(error) if matches!(error.kind, Limit { .. } | Entries { .. }) => {
+                " (TransportConfig::codec.limits on all members)".to_owned()
+            }
+            _ => String::new(),
+        };
+        format!("cannot send to member {}: {error}{advice}", self.config.names.of(peer))
+    }
+
+    /// Returns a suffix for the text of `error`, with the peer's address and both values of a differing setting. It is empty without an adapter.
+    #[must_use]
+    pub fn circumstances(&self, peer: MemberId, error: &ConnectionError) -> String {
+        let is_wanted = self.config.names.are_own() && error.fault().is_some();
+        let Some(peer) = self.peers.receiver(peer).filter(|_| is_wanted) else {
+            return String::new();
+        };
+        let urls = peer.contact().urls();
+        circumstances(&urls, peer.difference(error, &self.config).as_deref())
+    }
+
+    /// Like [`is_old_peer`](Self::is_old_peer), but also returns true while the first lookup of the peer's name is slow.
+    ///
+    /// The old network does its own lookup. Raft would time out if the two lookups ran one after the other.
+    #[must_use]
+    pub fn is_presumed_old(&self, peer: MemberId) -> Option<bool> {
+        let peer = self.peers.receiver(peer).filter(|_| self.peers.detection.is_on())?;
+        // During a cut, the adapter must give its messages to this transport, which drops them.
+        if peer.is_cut() { Some(false) } else { peer.contact().is_presumed_old() }
+    }
+
+    /// Waits until [`is_presumed_old`](Self::is_presumed_old) differs from `known`, and returns the new value.
+    pub async fn presumption_changed(&self, peer: MemberId, known: Option<bool>) -> Option<bool> {
+        loop {
+            let changed = self.peers.detection.changed.notified();
+            match self.is_presumed_old(peer) {
+                now if now == known => changed.await,
+                now => return now,
+            }
+        }
+    }
+
+    /// Says whether a membership names `member`. If none does, the transport forgets it once it is silent or unused.
+    ///
+    /// It does not do so at once, because a leader that removes itself needs answers until that change is committed.
+    pub fn set_named(&self, member: MemberId, is_named: bool) {
+        match is_named {
+            true => drop(self.peers.rename_peer(member)),
+            false => self.peers.rename(member, Naming::Released),
+        }
+    }
+
+    /// Sets whether the streams with `member` stay open while it gets no messages.
+    ///
+    /// With more than six such peers, the transport closes idle streams anyway.
+    pub fn set_watched(&self, member: MemberId, is_watched: bool) {
+        if let Some(peer) = self.peers.receiver(member) {
+            peer.rest.is_unwatched.store(!is_watched, Ordering::SeqCst);
+        }
+    }
+
+    /// Returns whether `member` is banned by [`remove_peer`](Self::remove_peer).
+    #[must_use]
+    pub fn is_banned(&self, member: MemberId) -> bool {
+        self.peers.membership(member) == Membership::Removed
+    }
+}
+
+#[doc(hidden)]
+impl<M: TransportMessage> Transport<M> {
+    /// Sets a handler that gets its calls in the order of their arrival, in the task of their connection.
+    ///
+    /// The handler must not block. It may call [`Call::answer`] after it has returned.
+    /// Requests of up to 2 KiB share one buffer, so a kept request keeps that buffer allocated.
+    pub fn answer_ordered_calls(&self, name: &str, handler: impl Fn(Call) + Send + Sync + 'static) {
+        self.handlers.set(name, &Handler::Ordered(Arc::new(handler)));
+    }
+
+    /// Begins a call that overtakes no earlier ordered call to this peer and group. Returns its id.
+    ///
+    /// `sink` later gets `token` and the result, in the task of the connection. An answer of up to 2 KiB shares its memory with
+    /// others. The call has no timeout: see [`withdraw_call`](Self::withdraw_call).
+    ///
+    /// # Errors
+    ///
+    /// The call has not begun. If earlier calls wait for a silent connection, withdraw them, and begin them again.
+    pub fn begin_ordered_call(
+        &self,
+        (to, group): (MemberId, GroupId),
+        name: &str,
+        request: Bytes,
+        (sink, token): (&Sink, u64),
+    ) -> Result<u64, CallErrorKind> {
+        self.check_call(name, &request)?;
+        let peer = self.peers.receiver(to).ok_or(ConnectionError::Stopped)?;
+        let link = self.link(&peer);
+        let links = lock(&peer.calls.links);
+        let older = links.iter().filter(|it| it.as_ptr() != Arc::as_ptr(&link));
+        if older.filter_map(Weak::upgrade).any(|it| it.has_unsent(group)) {
+            return Err(ConnectionError::Replaced.into());
+        }
+        // Take the id under the lock, so that ordered calls are queued in the order of their ids.
+        let id = ORDERED | peer.calls.last_ordered.fetch_add(1, Ordering::Relaxed);
+        link.begin(id, name, request, Ordered { group, sink: sink.clone(), token })?;
+        Ok(id)
+    }
+
+    /// Withdraws an ordered call if its handler cannot have run, and returns whether it has done so. The sink then gets no result.
+    ///
+    /// With `cancels`, any other call is canceled.
+    #[must_use]
+    pub fn withdraw_call(
+        &self,
+        (to, group): (MemberId, GroupId),
+        id: u64,
+        (sink, token): (&Sink, u64),
+        cancels: bool,
+    ) -> bool {
+        let Some(peer) = self.peers.receiver(to) else { return false };
+        let (links, caller) =
+            (lock(&peer.calls.links), Ordered { group, sink: sink.clone(), token });
+        links.iter().filter_map(Weak::upgrade).any(|link| link.withdraw(id, &caller, cancels))
+    }
+
+    /// Completes the error of a call.
+    #[must_use]
+    pub fn call_error(
+        &self,
+        peer: MemberId,
+        name: &str,
+        kind: CallErrorKind,
+        may_have_run: bool,
+    ) -> CallError {
+        let (kind, circumstances) = match &kind {
+            CallErrorKind::Connection(error) => match **error {
+                ConnectionError::Stopped if self.takes_calls() => {
+                    (CallErrorKind::UnknownPeer, String::new())
+                }
+                ConnectionError::Stopped => (CallErrorKind::Stopped, String::new()),
+                _ => (kind.clone(), self.circumstances(peer, error)),
+            },
+            _ => (kind, String::new()),
+        };
+        let texts = Box::new(Texts { peer: self.config.names.of(peer), circumstances });
+        CallError { peer, kind, may_have_run, name: name.into(), texts }
+    }
+}
+
+#[doc(hidden)]
+impl<M: RaftMessage> Burst<'_, M> {
+    /// Lets an adapter send to one peer. Returns `None` if the peer is unknown.
+    ///
+    /// `send` runs under the lock of a queue, so it must not call the transport or the application.
+    #[inline]
+    pub fn with_outlet<T>(
+        &self,
+        peer: MemberId,
+        send: impl FnOnce(&mut Outlet<'_>) -> T,
+    ) -> Option<T> {
+        let peers = &self.transport.peers;
+        let peer = peers.receiver(peer)?;
+        Some(send(&mut Outlet::new(peers, &peer)))
+    }
+}

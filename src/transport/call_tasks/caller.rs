@@ -1,0 +1,146 @@
+//! The caller's side: dials a peer, and carries the calls to it.
+//!
+//! `calls/link.rs` holds the open calls, and `calls/duplex.rs` has the socket.
+
+use crate::transport::calls::duplex::Duplex;
+use crate::transport::calls::frame::class_of;
+use crate::transport::calls::handlers::ERROR_BYTES_MAX;
+use crate::transport::calls::inbox::{Inbox, Received};
+use crate::transport::calls::link::Link;
+use crate::transport::context::TaskContext;
+use crate::transport::net::client::HttpClient;
+use crate::transport::peer::Peer;
+use crate::transport::peer::contact::Reporter;
+use crate::transport::protocol::identity::Process;
+use crate::transport::protocol::request::{calls_request, check_calls_response};
+use crate::transport::report::call_error::CallErrorKind;
+use crate::transport::{ConnectionError, PeerUrl, Purpose};
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::Poll;
+use tokio::time::Instant;
+
+/// The task yields after it has read this many answers.
+///
+/// The woken callers can then send their next calls, so that both nodes work at the same time.
+/// Without a limit, each node is idle while the other works. A limit of 32 was slower, because it needs more system calls.
+const ANSWERS_PER_POLL: usize = 64;
+
+/// Carries the calls of a link. Dropping this ends the link, because the task may be aborted at any time.
+pub(crate) struct LinkTask {
+    pub(crate) link: Arc<Link>,
+    pub(crate) peer: Arc<Peer>,
+}
+
+impl LinkTask {
+    pub(crate) async fn run<M: 'static>(
+        self,
+        context: Arc<TaskContext<M>>,
+        refused_at: Option<Instant>,
+    ) {
+        let Self { link, peer } = &self;
+        let carrying = async {
+            // Otherwise callers that retry would dial a dead peer in a tight loop.
+            if let Some(at) = refused_at {
+                let pause = context.config.redial.wait_min.saturating_sub(at.elapsed());
+                let wakes = peer.contact().wakes();
+                peer.pause(pause, wakes).await;
+            }
+            let mut why = ConnectionError::NoUrl.into();
+            let urls = peer.contact().urls();
+            for url in urls {
+                why = match peer.while_at(&url, self.carry(&context, &url)).await {
+                    Ok(Err(not_opened)) => not_opened,
+                    Ok(Ok(error)) | Err(error) => return error.into(),
+                };
+                if let CallErrorKind::Connection(error) = &why {
+                    context.report_refused_calls(peer, &url, error);
+                }
+                peer.contact().skip(&url);
+            }
+            why
+        };
+        let occupant = peer.contact().process();
+        let interrupted = |peer: &Peer| match () {
+            () if peer.is_cut() => Some(ConnectionError::Cut),
+            () if peer.is_closed() => Some(ConnectionError::Stopped),
+            // The dial may hang at the address of a replaced process. End it, so that the waiting calls dial again.
+            () => (link.is_dialing() && peer.contact().is_superseded(occupant))
+                .then_some(ConnectionError::Moved),
+        };
+        link.end(peer.unless(interrupted, carrying).await.unwrap_or_else(Into::into));
+    }
+
+    /// Opens the connection and runs it. Returns why it ended, or an error if it did not open.
+    async fn carry<M: 'static>(
+        &self,
+        context: &TaskContext<M>,
+        url: &PeerUrl,
+    ) -> Result<ConnectionError, CallErrorKind> {
+        let (Self { link, peer }, config) = (self, &context.config);
+        let mut client = HttpClient::dial_for(Purpose::Upgrade, context, peer, url).await?;
+        let request = calls_request(&context.identity, peer.id, url, config.call_bytes_max);
+        let response = client.get(&request, &config.head, config.timeouts.head).await?;
+        let text = match response.status {
+            101 => Vec::new(),
+            _ => client.text(&response, config.timeouts.head).await.0,
+        };
+        let bytes_max =
+            check_calls_response(&response, &text, &context.identity)?.min(config.call_bytes_max);
+        let process = Process::of(&response.headers);
+        // A replaced process answers at the address again, so record it as the peer.
+        // Otherwise every new link would end at once, and the caller would dial in a tight loop.
+        if peer.contact().is_superseded(process) {
+            peer.contact().found(url, process);
+        }
+        peer.contact().succeeded(Reporter::Calls);
+        link.open(bytes_max);
+        let mut duplex = Duplex::new(client.socket, client.received, config, peer.receipts.clone());
+        let mut inbox = Inbox::new(bytes_max.max(ERROR_BYTES_MAX));
+        // The length of an incomplete frame, which each poll sees again.
+        let mut known_bytes = 0;
+        let error = poll_fn(|cx| {
+            if link.should_yield() {
+                cx.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+            let mut has_bytes = false;
+            let read = duplex.read(cx, ANSWERS_PER_POLL, |input| {
+                has_bytes |= std::mem::replace(&mut known_bytes, input.len()) != input.len();
+                let received = inbox.decode(input, |bytes| {
+                    if class_of(bytes) > 1 {
+                        link.offer_spare_lanes();
+                    }
+                    Some(())
+                })?;
+                known_bytes = 0;
+                if let Received::Whole { .. } = received {
+                    peer.calls.answered.fetch_add(1, Ordering::Relaxed);
+                }
+                link.receive(received)
+            });
+            if has_bytes {
+                link.heard();
+            }
+            if link.end_if_retired() {
+                return Poll::Ready(ConnectionError::Replaced);
+            }
+            let waker = cx.waker();
+            let result = read.and_then(|has_more| {
+                let written = duplex.write(cx, |out| link.encode(out, waker));
+                // Ignore a write error until all received answers are delivered. A later poll fails again.
+                written.or_else(|error| has_more.ok_or(error))
+            });
+            result.err().map_or(Poll::Pending, Poll::Ready)
+        });
+        let (Ok(error) | Err(error)) = peer.until_superseded(process, error).await;
+        Ok(error)
+    }
+}
+
+impl Drop for LinkTask {
+    fn drop(&mut self) {
+        self.link.end(CallErrorKind::Stopped);
+    }
+}
