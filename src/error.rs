@@ -122,7 +122,6 @@ pub enum DecodeErrorKind {
     /// The receiver's [message type](crate::raftpb::RaftMessage) does not keep the field (strict mode).
     NoField,
     /// The decoder of etcd 2's stream lacks a member id, and the frames carry none (strict mode).
-    #[cfg(feature = "etcd-2")]
     NoIds,
     /// The stream ended inside a frame.
     Truncated,
@@ -148,9 +147,9 @@ impl DecodeError {
     pub const fn fault(&self) -> Fault {
         match self.kind {
             DecodeErrorKind::Budget { .. } => Fault::Local,
-            DecodeErrorKind::OtherDialect | DecodeErrorKind::NoField => Fault::Settings,
-            #[cfg(feature = "etcd-2")]
-            DecodeErrorKind::NoIds => Fault::Settings,
+            DecodeErrorKind::OtherDialect | DecodeErrorKind::NoField | DecodeErrorKind::NoIds => {
+                Fault::Settings
+            }
             _ => Fault::Peer,
         }
     }
@@ -195,7 +194,6 @@ impl DecodeError {
             (Kind::EntryTerm { .. }, _) => {
                 "create a new encoder for each connection, with the same `check_entry_terms`"
             }
-            #[cfg(feature = "etcd-2")]
             (Kind::NoIds, _) => "create the decoder with `CodecConfig::new(local, remote)`",
             _ => return None,
         })
@@ -244,7 +242,6 @@ impl fmt::Display for DecodeErrorKind {
             Self::Empty => f.write_str("empty message"),
             Self::OtherDialect => f.write_str("value of another dialect"),
             Self::NoField => f.write_str("the message type loses the value"),
-            #[cfg(feature = "etcd-2")]
             Self::NoIds => f.write_str("no member ids"),
             Self::Truncated => f.write_str("stream ended inside a frame"),
             Self::Budget { waited } if waited.as_millis() == 0 => f.write_str("no free memory"),
@@ -329,7 +326,6 @@ pub enum EncodeErrorKind {
     NoIds,
     /// The `msgapp` stream of etcd 2 cannot carry all fields of the message. Usually the message has
     /// another term, or a commit index.
-    #[cfg(feature = "etcd-2")]
     NotCarried {
         /// The term of the stream.
         stream_term: u64,
@@ -368,7 +364,6 @@ impl EncodeError {
             Kind::NoField { .. } => "set `Dialect::RaftRs` at both ends",
             Kind::AmbiguousField { .. } => "set that field to 0",
             Kind::Empty | Kind::NoIds => "set `from` or `to`",
-            #[cfg(feature = "etcd-2")]
             Kind::NotCarried { .. } => {
                 "send only entries of that term, or set `CodecConfig::may_drop_fields` to drop the commit index"
             }
@@ -406,7 +401,6 @@ impl fmt::Display for EncodeError {
             EncodeErrorKind::NoIds => {
                 f.write_str("a MsgHeartbeat from 0 to 0 is a link heartbeat")?;
             }
-            #[cfg(feature = "etcd-2")]
             EncodeErrorKind::NotCarried { stream_term } => {
                 write!(f, "the msgapp stream of term {stream_term} cannot carry the message")?;
             }

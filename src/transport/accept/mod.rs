@@ -10,8 +10,6 @@
 //! A new kind of request needs an `Endpoint` in `route.rs`, and its answer in `connection.rs`.
 
 mod connection;
-#[cfg(feature = "etcd-2")]
-mod etcd_2;
 mod excursion;
 mod greeting;
 mod http_server;

@@ -10,13 +10,12 @@
 //! without a response. A member with another dialect is answered with 412, and one that already has its streams at
 //! another address with 409.
 
-#[cfg(feature = "etcd-2")]
-use super::etcd_2;
 use crate::MemberId;
 use crate::http::{Headers, RequestHead};
 use crate::transport::StreamKind;
 use crate::transport::context::remotes::sender;
 use crate::transport::peer::contact::Membership;
+use crate::transport::protocol::etcd_2;
 use crate::transport::protocol::identity::{
     ARRIVAL_PATH, CALLS_PATH, CALLS_PROTOCOL, DIALECT, GREETING, Identity, MIN_CLUSTER_VERSION,
     PUSH_PREFIX, PUSH_PROTOCOL, RAFT_TO, SERVER_VERSION, read_call_bytes_max, read_version,
@@ -101,8 +100,7 @@ fn check_stream(
     let (name, from) = stream.rsplit_once('/').unwrap_or(("", stream));
     let kind = StreamKind::ALL.into_iter().find(|kind| kind.name() == name);
     let codec = kind.map(|kind| Ok(identity.codec(kind)));
-    #[cfg(feature = "etcd-2")]
-    let codec = codec.or_else(|| etcd_2::codec(name, request, identity));
+    let codec = codec.or_else(|| etcd_2::requested_codec(name, request, identity));
     let Some(codec) = codec else {
         return Err(HttpResponse::error(404, "invalid path"));
     };

@@ -26,6 +26,7 @@ use crate::transport::peer::detection::Detection;
 use crate::transport::peer::rest::Rest;
 use crate::transport::peer::snapshot_places::SnapshotPlaces;
 use crate::transport::peer::ways::Route;
+use crate::transport::protocol::etcd_2::LeaderTerm;
 use crate::transport::protocol::signature::Signature;
 use crate::transport::report::drops::Drops;
 use crate::transport::report::measurements::Measurements;
@@ -36,12 +37,8 @@ use crate::transport::send::{Close, PipelineLane, SendQueue};
 use crate::transport::settings::own_identity;
 use crate::transport::{PeerUrl, QueueLevel, StreamKind, TransportConfig, lock};
 use std::ops::Add;
-#[cfg(feature = "etcd-2")]
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-#[cfg(feature = "etcd-2")]
-use tokio::sync::Notify;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -71,11 +68,7 @@ pub(crate) struct Peer {
     routes: [Route; 4],
     pub(crate) pipeline_counters: StreamCounters,
     pub(crate) receipts: Arc<Receipts>,
-    /// The highest term in which this member has answered the appends of the peer. 0 if there is none.
-    #[cfg(feature = "etcd-2")]
-    term: AtomicU64,
-    #[cfg(feature = "etcd-2")]
-    term_raised: Notify,
+    pub(crate) etcd_2_term: LeaderTerm,
     pub(crate) calls: PeerCalls,
     /// When the last proposal, read or call has come from the peer.
     last_request: Mutex<Option<Instant>>,
@@ -134,10 +127,7 @@ impl Peer {
             routes: Route::all(),
             pipeline_counters: StreamCounters::default(),
             receipts: Arc::default(),
-            #[cfg(feature = "etcd-2")]
-            term: AtomicU64::new(0),
-            #[cfg(feature = "etcd-2")]
-            term_raised: Notify::new(),
+            etcd_2_term: LeaderTerm::default(),
             calls: PeerCalls::new(config.call_bytes_max),
             defers_appends: config.defers_appends,
             last_request: Mutex::default(),
@@ -198,33 +188,6 @@ impl Peer {
 
     pub(crate) fn counters(&self, kind: StreamKind) -> &StreamCounters {
         &self.streams[kind as usize].1
-    }
-
-    #[cfg(feature = "etcd-2")]
-    fn answered_in(&self, term: u64) {
-        if term > self.term.load(Ordering::Relaxed) {
-            self.term.fetch_max(term, Ordering::Relaxed);
-            self.term_raised.notify_waiters();
-        }
-    }
-
-    /// Returns the last term in which the peer was the leader, as far as this member knows.
-    #[cfg(feature = "etcd-2")]
-    pub(crate) fn term(&self) -> Option<u64> {
-        Some(self.term.load(Ordering::Relaxed)).filter(|term| *term > 0)
-    }
-
-    /// Waits until [`term`](Self::term) is above `term`.
-    #[cfg(feature = "etcd-2")]
-    pub(crate) async fn term_above(&self, term: u64) {
-        loop {
-            // Created before the check, so that no change is missed.
-            let raised = self.term_raised.notified();
-            if self.term() > Some(term) {
-                return;
-            }
-            raised.await;
-        }
     }
 
     /// Closes the streams to the peer for good.

@@ -79,9 +79,8 @@ impl Peer {
         if sending.group != GroupId(0) && !self.has_groups {
             return Err(SendError::NoGroups);
         }
-        #[cfg(feature = "etcd-2")]
         if class == MessageClass::AppendResponse {
-            self.answered_in(message.head().term);
+            self.etcd_2_term.record(message.head().term);
         }
         let is_unusual = match class {
             MessageClass::Snapshot => true,

@@ -16,7 +16,6 @@ pub(crate) const CLUSTER_ID: &str = "X-Etcd-Cluster-Id";
 pub(crate) const MIN_CLUSTER_VERSION: &str = "X-Min-Cluster-Version";
 pub(crate) const PEER_URLS: &str = "X-Peerurls";
 /// The term of a stream of etcd 2.
-#[cfg(feature = "etcd-2")]
 pub(crate) const RAFT_TERM: &str = "X-Raft-Term";
 pub(crate) const RAFT_TO: &str = "X-Raft-To";
 pub(crate) const SERVER_FROM: &str = "X-Server-From";

@@ -2,6 +2,7 @@
 
 #[cfg(feature = "compression")]
 pub(crate) mod compression;
+pub(crate) mod etcd_2;
 pub(crate) mod identity;
 pub(crate) mod request;
 pub(crate) mod response;

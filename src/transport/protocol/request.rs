@@ -8,12 +8,11 @@
 //! Differences: an invalid version header is an error, where etcd panics. There is no
 //! `Accept-Encoding`, because this crate does not read gzip.
 
-#[cfg(feature = "etcd-2")]
-use super::identity::RAFT_TERM;
 use super::identity::{
     ARRIVAL_PATH, CALL_BYTES_MAX, CALLS_PATH, CALLS_PROTOCOL, CLUSTER_ID, COMPRESSION, DIALECT,
     DUPLEX_PROTOCOL, GREETING, GROUP, Identity, MIN_CLUSTER_VERSION, PEER_URLS, PUSH_PREFIX,
-    PUSH_PROTOCOL, RAFT_TO, SERVER_FROM, SERVER_VERSION, ZSTD, read_call_bytes_max, read_version,
+    PUSH_PROTOCOL, RAFT_TERM, RAFT_TO, SERVER_FROM, SERVER_VERSION, ZSTD, read_call_bytes_max,
+    read_version,
 };
 use super::snapshot_part::{PartHead, PartKind, SNAPSHOT};
 use super::stream_codec::StreamCodec;
@@ -33,8 +32,7 @@ pub(crate) fn stream_request(
     to: MemberId,
     url: &PeerUrl,
 ) -> Vec<u8> {
-    #[cfg(feature = "etcd-2")]
-    if let StreamCodec::MsgApp { term } = codec {
+    if let StreamCodec::Etcd2 { term } = codec {
         let (line, term) = (format!("GET /raft/stream/{}", identity.id_text), term.to_string());
         return request_head(identity, &line, &[(RAFT_TERM, &term)], Some(to), url).into_bytes();
     }
@@ -205,8 +203,7 @@ pub(crate) fn check_stream_response(
         StreamCodec::MsgAppV2 | StreamCodec::Message | StreamCodec::Groups(_) => {
             server.serves_streams(&identity.version)
         }
-        #[cfg(feature = "etcd-2")]
-        StreamCodec::MsgApp { .. } => true,
+        StreamCodec::Etcd2 { .. } => true,
     };
     // A proxy, or a member that is starting, answers with 5xx and may name no version.
     if !is_served && response.status < 500 {
@@ -283,7 +280,6 @@ pub(crate) fn precondition(text: &[u8]) -> ConnectionError {
     match text.trim_suffix(b"\n") {
         b"incompatible version" => ConnectionError::IncompatibleVersion,
         b"cluster ID mismatch" => ConnectionError::ClusterMismatch,
-        #[cfg(feature = "etcd-2")]
         b"clusterID mismatch" => ConnectionError::ClusterMismatch,
         b"to field mismatch" => ConnectionError::MemberMismatch,
         b"dialect mismatch" => ConnectionError::DialectMismatch,

@@ -14,8 +14,7 @@ pub(crate) enum StreamCodec {
     /// Carries the messages of many groups, on either stream.
     Groups(StreamKind),
     /// Carries only the `MsgApp`s of one term.
-    #[cfg(feature = "etcd-2")]
-    MsgApp {
+    Etcd2 {
         term: u64,
     },
 }
@@ -26,8 +25,7 @@ impl StreamCodec {
             Self::MsgAppV2 => StreamKind::MsgApp,
             Self::Message => StreamKind::Message,
             Self::Groups(kind) => kind,
-            #[cfg(feature = "etcd-2")]
-            Self::MsgApp { .. } => StreamKind::MsgApp,
+            Self::Etcd2 { .. } => StreamKind::MsgApp,
         }
     }
 }

@@ -4,11 +4,10 @@
 
 use crate::GroupId;
 use crate::buf::WriteQueue;
-#[cfg(feature = "etcd-2")]
-use crate::codec::msgapp;
 use crate::codec::{CodecConfig, groups, message, msgappv2};
 use crate::error::{EncodeError, EncodeErrorKind};
 use crate::raftpb::{Head, Message, Parts, RaftMessage, is_bare_link_heartbeat};
+use crate::transport::protocol::etcd_2;
 use crate::transport::protocol::identity::GROUP;
 use crate::transport::protocol::stream_codec::StreamCodec;
 
@@ -18,8 +17,7 @@ pub(crate) enum Encoder {
     MsgAppV2(msgappv2::Encoder),
     Message(message::Encoder),
     Groups(groups::Encoder),
-    #[cfg(feature = "etcd-2")]
-    MsgApp(msgapp::Encoder),
+    Etcd2(etcd_2::Encoder),
     Request(RequestEncoder),
 }
 
@@ -29,8 +27,7 @@ impl Encoder {
             StreamCodec::MsgAppV2 => Self::MsgAppV2(msgappv2::Encoder::new(config)),
             StreamCodec::Message => Self::Message(message::Encoder::new(config)),
             StreamCodec::Groups(_) => Self::Groups(groups::Encoder::new(config)),
-            #[cfg(feature = "etcd-2")]
-            StreamCodec::MsgApp { term } => Self::MsgApp(msgapp::Encoder::new(
+            StreamCodec::Etcd2 { term } => Self::Etcd2(etcd_2::Encoder::new(
                 CodecConfig { may_drop_fields: true, ..config },
                 term,
             )),
@@ -79,8 +76,7 @@ impl Encoder {
         match self {
             Self::MsgAppV2(encoder) => encoder.encode(message, queue).map(drop),
             Self::Message(encoder) => encoder.encode(message, queue).map(drop),
-            #[cfg(feature = "etcd-2")]
-            Self::MsgApp(encoder) => encoder.encode(message, queue).map(drop),
+            Self::Etcd2(encoder) => encoder.encode(message, queue).map(drop),
             // The receiver would take it for a receipt. Without groups, no peer has the id 0.
             Self::Groups(_)
                 if message.head().is_link_heartbeat() && !is_bare_link_heartbeat(message) =>

@@ -46,6 +46,21 @@ pub(super) async fn connect<M: 'static>(
     url: &PeerUrl,
     upgrade: &mut Upgrade,
 ) -> Result<Connected, ConnectionError> {
+    let error = match connect_with(context, peer, codec, url, upgrade).await {
+        Err(error) => error,
+        connected => return connected,
+    };
+    let older = peer.etcd_2_term.fallback(&error, &context.identity).ok_or(error)?;
+    connect_with(context, peer, older, url, upgrade).await
+}
+
+async fn connect_with<M: 'static>(
+    context: &TaskContext<M>,
+    peer: &Peer,
+    codec: StreamCodec,
+    url: &PeerUrl,
+    upgrade: &mut Upgrade,
+) -> Result<Connected, ConnectionError> {
     let opener = Opener::new(context, peer, codec, url, &mut upgrade.failed_probes).await?;
     let mut client = opener.dial().await?;
     // A proxy that reads the requests removes the upgrade.

@@ -16,13 +16,12 @@
 
 use crate::GroupId;
 use crate::buf::{Need, ReceiveBuffer, Space};
-#[cfg(feature = "etcd-2")]
-use crate::codec::msgapp;
 use crate::codec::{self, Frame, groups, message, msgappv2};
 use crate::error::DecodeError;
 use crate::http::{Body, Step};
 use crate::raftpb::RaftMessage;
 use crate::transport::ConnectionError;
+use crate::transport::protocol::etcd_2;
 use crate::transport::protocol::stream_codec::StreamCodec;
 use bytes::{Buf, BytesMut};
 use std::time::Instant;
@@ -52,10 +51,7 @@ impl<M: RaftMessage> StreamDecoder<M> {
             StreamCodec::MsgAppV2 => FrameDecoder::MsgAppV2(msgappv2::Decoder::new(config)),
             StreamCodec::Message => FrameDecoder::Message(message::Decoder::new(config)),
             StreamCodec::Groups(_) => FrameDecoder::Groups(Box::new(groups::Decoder::new(config))),
-            #[cfg(feature = "etcd-2")]
-            StreamCodec::MsgApp { term } => {
-                FrameDecoder::MsgApp(msgapp::Decoder::new(config, term))
-            }
+            StreamCodec::Etcd2 { term } => FrameDecoder::Etcd2(etcd_2::Decoder::new(config, term)),
         };
         Self { buffer, body, frames, is_decoding: false, rest: BytesMut::new(), payload: 0, gap: 0 }
     }
@@ -240,8 +236,7 @@ impl<M: RaftMessage> StreamDecoder<M> {
             FrameDecoder::MsgAppV2(decoder) => decoder.is_within_entries(),
             FrameDecoder::Message(_) => false,
             FrameDecoder::Groups(decoder) => decoder.is_within_frame(),
-            #[cfg(feature = "etcd-2")]
-            FrameDecoder::MsgApp(decoder) => decoder.is_within_entries(),
+            FrameDecoder::Etcd2(decoder) => decoder.is_within_entries(),
         };
         self.payload > 0 || is_within_entries
     }
@@ -283,8 +278,7 @@ enum FrameDecoder<M: RaftMessage> {
     MsgAppV2(msgappv2::Decoder<M>),
     Message(message::Decoder<M>),
     Groups(Box<groups::Decoder<M>>),
-    #[cfg(feature = "etcd-2")]
-    MsgApp(msgapp::Decoder<M>),
+    Etcd2(etcd_2::Decoder<M>),
 }
 
 impl<M: RaftMessage> FrameDecoder<M> {
@@ -293,8 +287,7 @@ impl<M: RaftMessage> FrameDecoder<M> {
             Self::MsgAppV2(decoder) => decoder.needed(),
             Self::Message(decoder) => decoder.needed(),
             Self::Groups(decoder) => decoder.needed(),
-            #[cfg(feature = "etcd-2")]
-            Self::MsgApp(decoder) => decoder.needed(),
+            Self::Etcd2(decoder) => decoder.needed(),
         }
     }
 
@@ -304,8 +297,7 @@ impl<M: RaftMessage> FrameDecoder<M> {
             Self::MsgAppV2(decoder) => decoder.decode(buffer),
             Self::Message(decoder) => decoder.decode(buffer),
             Self::Groups(decoder) => decoder.decode(buffer),
-            #[cfg(feature = "etcd-2")]
-            Self::MsgApp(decoder) => decoder.decode(buffer),
+            Self::Etcd2(decoder) => decoder.decode(buffer),
         }
     }
 
@@ -314,8 +306,7 @@ impl<M: RaftMessage> FrameDecoder<M> {
             Self::MsgAppV2(decoder) => decoder.finish(buffer).map(drop),
             Self::Message(decoder) => decoder.finish(buffer).map(drop),
             Self::Groups(decoder) => decoder.finish(buffer),
-            #[cfg(feature = "etcd-2")]
-            Self::MsgApp(decoder) => decoder.finish(buffer).map(drop),
+            Self::Etcd2(decoder) => decoder.finish(buffer).map(drop),
         }
     }
 }

@@ -11,8 +11,6 @@ mod answers;
 mod connect;
 mod decoder;
 mod delivery;
-#[cfg(feature = "etcd-2")]
-mod etcd_2;
 mod held_groups;
 mod held_proposals;
 mod open;

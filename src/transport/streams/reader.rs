@@ -4,12 +4,8 @@
 //!
 //! Source: etcd 3.7.4, `rafthttp/stream.go:395-468` (`streamReader.run`).
 
-#[cfg(not(feature = "etcd-2"))]
-use super::connect::connect;
-use super::connect::{Connected, connect_duplex};
+use super::connect::{Connected, connect, connect_duplex};
 use super::delivery::Delivery;
-#[cfg(feature = "etcd-2")]
-use super::etcd_2::{self, connect};
 use super::open::OpenStream;
 #[cfg(feature = "compression")]
 use super::unpacking::Unpacking;
@@ -150,12 +146,8 @@ impl<M: TransportMessage> StreamReader<M> {
         // This is dropped after `open`, so the lost answers are reported after the end of the stream.
         let _losses = stream.is_duplex.then(|| LostAnswers(self));
         let mut open = OpenStream::new(context, peer, *kind, Role::Dialed, connection);
-        #[cfg(feature = "etcd-2")]
-        let codec = stream.codec;
         let process = stream.process;
-        let delivery = self.read(stream);
-        #[cfg(feature = "etcd-2")]
-        let delivery = etcd_2::deliver(peer, codec, delivery);
+        let delivery = peer.etcd_2_term.limit(stream.codec, self.read(stream));
         let pushes = peer.contact().opened(Role::Pushed, *kind);
         let moved = |peer: &Peer| {
             let contact = peer.contact();

@@ -2,7 +2,6 @@
 
 use super::{BULK, Lane, SendQueue, Sending, State, URGENT, recycle};
 use crate::GroupId;
-#[cfg(feature = "etcd-2")]
 use crate::error::EncodeErrorKind;
 use crate::raftpb::RaftMessage;
 use crate::transport::report::message_class::payload_bytes;
@@ -174,7 +173,6 @@ impl Locked<'_> {
 
     /// Removes the empty batch that a refused message may have left. Returns the error that `push` reports.
     #[cold]
-    #[cfg_attr(not(feature = "etcd-2"), expect(unused_variables, reason = "only etcd 2 needs it"))]
     fn refuse<M: RaftMessage>(&mut self, lane: usize, message: &M, error: SendError) -> SendError {
         let state = &mut *self.state;
         // An empty chunk would end the HTTP body.
@@ -182,7 +180,6 @@ impl Locked<'_> {
             state.lanes[lane].started -= 1;
             recycle(&mut state.spare, batch);
         }
-        #[cfg(feature = "etcd-2")]
         if let SendError::Encode(error) = &error
             && let EncodeErrorKind::NotCarried { stream_term } = error.kind
         {
