@@ -84,4 +84,15 @@ impl Dialect {
     pub(crate) const fn has_extras(self) -> bool {
         matches!(self, Self::RaftRs)
     }
+
+    /// Returns the name of the dialect in a transport's headers, or `None` if etcd can read it.
+    #[cfg(feature = "net")]
+    pub(crate) const fn header_name(self, has_groups: bool) -> Option<&'static str> {
+        match (self, has_groups) {
+            (Self::RaftRs, false) => Some("raft-rs"),
+            (Self::RaftRs, true) => Some("raft-rs, groups"),
+            (_, true) => Some("groups"),
+            (_, false) => None,
+        }
+    }
 }

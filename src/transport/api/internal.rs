@@ -237,3 +237,11 @@ impl<M: RaftMessage> Burst<'_, M> {
         Some(send(&mut Outlet::new(peers, &peer)))
     }
 }
+
+#[doc(hidden)]
+impl SnapshotLimits {
+    /// With `false`, each snapshot is one request, as it is to etcd. Tests and benchmarks compare the two forms.
+    pub const fn set_sends_parts(&mut self, sends_parts: bool) {
+        self.sends_parts = sends_parts;
+    }
+}

@@ -24,7 +24,7 @@ impl<M: TransportMessage> Transport<M> {
     ///
     /// If the transport runs and `urls` is not empty, [`send`](Self::send) accepts messages for a new peer at once.
     ///
-    /// With groups or raft-rs's dialect, a transport with more than six peers connects only to those that it sends to.
+    /// With groups or a dialect that etcd cannot read, a transport with more than six peers connects only to those that it sends to.
     /// The others *rest*: they cost no task and no socket, and their [`status`](Self::status) is unknown. A message wakes a peer.
     /// The peer rests again after 5 to 10 s without one.
     ///
@@ -39,7 +39,7 @@ impl<M: TransportMessage> Transport<M> {
     }
 
     /// Adds a remote: a member that is not a peer yet. The transport dials no streams from it, and sends it
-    /// messages as requests of their own. With groups or raft-rs's dialect, the remote may open streams to receive them.
+    /// messages as requests of their own. With groups or a dialect that etcd cannot read, the remote may open streams to receive them.
     ///
     /// Use this while this member joins a cluster, for the members that it has not learned of from its log. A
     /// remote becomes a peer with [`add_peer`](Self::add_peer), and ends with

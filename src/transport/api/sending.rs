@@ -23,8 +23,8 @@ impl<M: RaftMessage> Transport<M> {
     /// # Errors
     ///
     /// The message was not queued. The handler receives no event for it. If a queued message is lost later,
-    /// the handler receives [`Event::Lost`](crate::transport::Event::Lost) instead. With raft-rs, call `report_unreachable` in
-    /// both cases.
+    /// the handler receives [`Event::Lost`](crate::transport::Event::Lost) instead. In both cases, tell your raft that
+    /// the peer is unreachable.
     ///
     /// # When the message is written
     ///

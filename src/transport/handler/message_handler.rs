@@ -155,7 +155,7 @@ pub trait MessageHandler<M>: Send + Sync + 'static {
     ///
     /// If the sockets stay full for the leader's [write timeout](crate::transport::Timeouts::write), it closes that stream and loses
     /// the appends in its queue. Later ones may then overtake those in the old socket, which raft tolerates.
-    /// With groups or the dialect of raft-rs, the leader waits instead.
+    /// With groups or a dialect that etcd cannot read, the leader waits instead.
     ///
     /// While its `msgapp` stream is closed, etcd sends appends on the `message` stream. Those are dropped after
     /// `Pending`, and [`Event::Dropped`] reports them.

@@ -34,7 +34,6 @@ use crate::transport::report::snapshot_counters::SnapshotCounters;
 use crate::transport::report::stats::{PeerStats, StreamCounters};
 use crate::transport::send::deferral::PAUSE_AFTER_REQUEST;
 use crate::transport::send::{Close, PipelineLane, SendQueue};
-use crate::transport::settings::own_identity;
 use crate::transport::{PeerUrl, QueueLevel, StreamKind, TransportConfig, lock};
 use std::ops::Add;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -117,7 +116,7 @@ impl Peer {
             // The heartbeats of many groups are too many to post.
             large_bytes: if config.has_groups { usize::MAX } else { config.large_bytes },
             dialect: config.codec.dialect,
-            has_dialect: own_identity::dialect(config).is_some(),
+            has_dialect: config.dialect_name().is_some(),
             has_groups: config.has_groups,
             is_duplex: config.is_duplex,
             snapshot_places: SnapshotPlaces::new(&config.snapshot_limits),

@@ -57,7 +57,7 @@ impl Drops {
     pub(crate) fn refused(&self, peer: MemberId, class: MessageClass, error: SendError) {
         let reason = DropReason::of(error);
         let count = self.0[class as usize][reason as usize].fetch_add(1, Ordering::Relaxed) + 1;
-        // raft-rs sends such a message again without end, and only learns that the peer is unreachable.
+        // A raft may send such a message again without end, and only learn that the peer is unreachable.
         #[cfg(feature = "tracing")]
         if reason == DropReason::Refused && count.is_power_of_two() {
             tracing::warn!(%peer, %class, %error, count, "cannot send a message");

@@ -48,7 +48,7 @@ pub enum ConnectionError {
     ClusterMismatch,
     /// 412: another member listens at this address.
     MemberMismatch,
-    /// Only one of the two members uses [`Dialect::RaftRs`](crate::raftpb::Dialect::RaftRs), or has
+    /// Only one of the two members uses a [dialect](crate::raftpb::Dialect) that etcd cannot read, or has
     /// [groups](crate::transport::TransportConfig::has_groups). They would misread each other.
     DialectMismatch,
     /// The peer sent another HTTP status. The text is the first line of the response's body.

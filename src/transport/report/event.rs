@@ -152,8 +152,8 @@ pub enum Event<'a> {
     /// Queued messages are lost, because their stream has ended.
     ///
     /// The event follows [`Ended`](Self::Ended), and each lost message is counted in exactly one event. If the
-    /// stream ended within a batch, the first messages of that batch may have arrived nevertheless. Pass the
-    /// event to raft-rs with `report_unreachable`.
+    /// stream ended within a batch, the first messages of that batch may have arrived nevertheless. Tell
+    /// your raft that the peer is unreachable.
     #[non_exhaustive]
     Lost {
         /// The receiver of the messages.

@@ -7,7 +7,7 @@ use crate::raftpb::{MessageType, RaftMessage};
 use bytes::Bytes;
 use std::fmt;
 
-// The types that carry an `OwnMessage`. They are far from the numbers of etcd and raft-rs.
+// The types that carry an `OwnMessage`. They are far from the numbers of all dialects.
 pub(crate) const OWN: MessageType = MessageType(126);
 pub(crate) const OWN_APPEND: MessageType = MessageType(127);
 

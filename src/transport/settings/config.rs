@@ -34,7 +34,7 @@ pub struct TransportConfig {
     /// The version that this member reports. 3.6.0 by default. etcd accepts 3.0 and newer.
     pub version: Version,
     /// The lowest version that a peer may have. 3.0.0 by default, as in etcd. The patch number is ignored.
-    /// Streams in both directions are refused to older peers.
+    /// Streams in both directions are refused to older peers. Lower it to admit members of etcd 2.
     pub version_min: Version,
     /// The addresses of this member, which it sends with each request. None by default.
     pub urls: Vec<PeerUrl>,
@@ -65,7 +65,7 @@ pub struct TransportConfig {
     /// The statistics of streams count compressed bytes. For snapshots, the statistics and the rate limit count uncompressed bytes.
     #[cfg(feature = "compression")]
     pub compresses: bool,
-    /// Whether the adapters for openraft and raft-rs may defer appends. True by default. Nothing else uses this setting.
+    /// Whether an adapter may defer appends. True by default. Nothing else uses this setting.
     ///
     /// While commits follow each other within a millisecond, a follower that is not needed for the quorum gets its appends
     /// in one batch every 1 to 2 ms. That saves system calls and wake-ups. However, that follower lags by up to 2 ms more.
@@ -121,8 +121,8 @@ pub struct TransportConfig {
     pub proxies: Option<Proxies>,
     /// The options of all sockets that the transport itself dials and accepts.
     pub socket: SocketOptions,
-    /// The limits for HTTP heads. 16 KiB and 64 headers by default.
-    pub head: HeadLimits,
+    /// The limits for HTTP heads. Only the fuzz targets change them.
+    pub(crate) head: HeadLimits,
     /// How many accepted connections may be open without a stream. 256 by default.
     ///
     /// Another connection closes the oldest one. Connections from peers' addresses are not counted. In addition,
@@ -189,6 +189,11 @@ impl TransportConfig {
         false
     }
 
+    /// Returns the name of the dialect, or `None` if etcd can read it.
+    pub(crate) const fn dialect_name(&self) -> Option<&'static str> {
+        self.codec.dialect.header_name(self.has_groups)
+    }
+
     pub(crate) const fn has_secret(&self) -> bool {
         #[cfg(feature = "secret")]
         return self.secret.is_some();
@@ -205,7 +210,7 @@ impl TransportConfig {
 
     /// Checks for settings that cannot work.
     pub(crate) fn check(&self) -> Result<(), TransportError> {
-        let Self { timeouts, socket, head, queue, redial, snapshot_limits: snapshots, .. } = self;
+        let Self { timeouts, socket, queue, redial, snapshot_limits: snapshots, .. } = self;
         let limits = &self.codec.limits;
         let keepalive = Duration::from_secs(1)..=KEEPALIVE_MAX;
         let user_timeout = Duration::from_millis(1)..=DAY;
@@ -240,10 +245,6 @@ impl TransportConfig {
             (
                 socket.user_timeout.is_some_and(|timeout| !user_timeout.contains(&timeout)),
                 "socket.user_timeout is not between 1 millisecond and 1 day",
-            ),
-            (
-                head.bytes_max < HEAD_BYTES_MIN || head.headers_max < HEADERS_MIN,
-                "the limits for heads are too low for a stream request",
             ),
             (queue.messages_max == 0 || queue.bytes_max == 0, "a queue limit is 0"),
             (redial.wait_min.is_zero(), "redial.wait_min is 0"),
@@ -288,15 +289,14 @@ const HEARTBEAT_BYTES: u64 = 64;
 /// Linux accepts up to 32767 s.
 const KEEPALIVE_MAX: Duration = Duration::from_secs(9 * 3600);
 
-/// The lowest limits for heads. etcd's requests need about this much.
-const HEAD_BYTES_MIN: usize = 512;
-const HEADERS_MIN: usize = 8;
-
 /// The longest allowed times. Longer ones are mistakes, and could overflow when they are added to the current
 /// time.
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// The limits for snapshot requests.
+///
+/// A snapshot to etcd is one request. Between members of raftwire it travels in parts, and each part has a checksum.
+/// The sender then keeps up to 8 MiB of it in memory, and the receiver up to 9 MiB.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SnapshotLimits {
@@ -328,12 +328,8 @@ pub struct SnapshotLimits {
     ///
     /// The lowest limit is 64 KiB. A receiver may give up a snapshot that gets less than 13 KiB a second.
     pub bytes_per_second: Option<u64>,
-    /// Whether snapshots are sent in parts if the peer is raftwire. True by default.
-    ///
-    /// Each part has a checksum, and a snapshot [continues](Timeouts::resume) after a broken connection. The sender
-    /// keeps up to 8 MiB of it in memory, and the receiver up to 9 MiB.
-    /// Otherwise a snapshot is one request, as it always is to etcd.
-    pub sends_parts: bool,
+    /// Whether snapshots are sent in parts if the peer is raftwire. Only tests and benchmarks turn it off.
+    pub(crate) sends_parts: bool,
     /// Whether the transport reads and saves snapshots on separate threads. True by default.
     ///
     /// Turn it off in a simulation, so that a run repeats exactly. The reader of a body and
@@ -434,10 +430,10 @@ pub struct Timeouts {
     pub probe: Duration,
     /// How long a peer may take to save a snapshot after it has received all of it. 2 minutes by default.
     ///
-    /// It does not limit a snapshot [in parts](SnapshotLimits::sends_parts), because the peer
+    /// It does not limit a snapshot [in parts](SnapshotLimits), because the peer
     /// then reports that it is still saving. Otherwise the sender also waits this long if the network fails after the last byte.
     pub snapshot: Duration,
-    /// How long both sides try to continue a snapshot [in parts](SnapshotLimits::sends_parts) after its connection
+    /// How long both sides try to continue a snapshot [in parts](SnapshotLimits) after its connection
     /// has broken. 15 s by default. With 0 the snapshot is lost at once.
     ///
     /// The sender treats a connection as broken if a part gets no response within four [`read`](Self::read) timeouts.

@@ -4,4 +4,4 @@ mod access;
 pub(crate) mod cleartext;
 pub(crate) mod config;
 pub(crate) mod http_handler;
-pub(crate) mod own_identity;
+mod own_identity;

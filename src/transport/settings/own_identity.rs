@@ -12,7 +12,7 @@ impl Identity {
     pub(crate) fn of(config: &TransportConfig) -> Self {
         let mut urls: Vec<_> = config.urls.iter().map(ToString::to_string).collect();
         urls.sort();
-        let dialect = dialect(config);
+        let dialect = config.dialect_name();
         Self {
             id_text: config.id.to_string(),
             cluster_text: config.cluster.to_string(),
@@ -28,16 +28,6 @@ impl Identity {
             #[cfg(feature = "secret")]
             keyring: config.secret.as_ref().map(|secret| Keyring::new(secret, config.cluster)),
         }
-    }
-}
-
-/// Returns the name of the dialect, or `None` if etcd can read it.
-pub(crate) const fn dialect(config: &TransportConfig) -> Option<&'static str> {
-    match (config.codec.dialect.has_extras(), config.has_groups) {
-        (false, false) => None,
-        (true, false) => Some("raft-rs"),
-        (false, true) => Some("groups"),
-        (true, true) => Some("raft-rs, groups"),
     }
 }
 
@@ -66,7 +56,7 @@ impl Signature {
             }
             ConnectionError::DialectMismatch => {
                 let text = |dialect: Option<&str>| format!("{:?}", dialect.unwrap_or("etcd"));
-                ("dialect", text(Some(self.dialect.as_deref()?)), text(dialect(config)))
+                ("dialect", text(Some(self.dialect.as_deref()?)), text(config.dialect_name()))
             }
             _ => return None,
         };

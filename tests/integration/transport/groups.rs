@@ -187,7 +187,8 @@ async fn a_new_handler_gets_what_the_blocked_one_has_left() {
 async fn posted_messages_and_snapshots_reach_their_group() {
     for sends_parts in [true, false] {
         let network = Network::default();
-        let set = |config: &mut TransportConfig| config.snapshot_limits.sends_parts = sends_parts;
+        let set =
+            |config: &mut TransportConfig| config.snapshot_limits.set_sends_parts(sends_parts);
         let [one, two] = [1, 2].map(|id| Host::start(id, &network, set));
         one.transport.add_remote(TWO, &[url("host2")]).unwrap();
         let (sender, receiver, other) =

@@ -7,7 +7,7 @@ use raftwire::transport::SnapshotBody;
 async fn a_refusal_names_the_limit_of_the_receiver() {
     for sends_parts in [true, false] {
         let [one, two] = pair_with(&Network::default(), |config| {
-            config.snapshot_limits.sends_parts = sends_parts;
+            config.snapshot_limits.set_sends_parts(sends_parts);
             config.snapshot_limits.message_bytes_max = 1000;
             config.snapshot_limits.receiving_max = 1;
             config.snapshot_limits.uses_threads = false;

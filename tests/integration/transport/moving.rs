@@ -120,7 +120,7 @@ async fn a_dial_and_a_snapshot_that_wait_go_to_the_new_address() {
 /// Starts two members, and waits until member 1 has sent half of the returned snapshot.
 async fn half_a_snapshot(network: &Network, sends_parts: bool) -> ([Member; 2], Message) {
     let members = pair_with(network, |config| {
-        config.snapshot_limits.sends_parts = sends_parts;
+        config.snapshot_limits.set_sends_parts(sends_parts);
         config.snapshot_limits.bytes_per_second = Some(1 << 20);
         config.snapshot_limits.uses_threads = false;
     })

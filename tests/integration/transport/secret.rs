@@ -28,7 +28,7 @@ async fn members_with_a_secret_exchange_everything() {
         let (members, _) = pair_over_tcp(|config| {
             with_secret(config);
             config.timeouts.probe = ms(50);
-            config.snapshot_limits.sends_parts = !is_plain;
+            config.snapshot_limits.set_sends_parts(!is_plain);
             (config.compresses, config.is_duplex) = (!is_plain, !is_plain);
             config.tls = (!is_plain).then(|| authority.member());
         })

@@ -129,7 +129,7 @@ fn slow(config: &mut TransportConfig) {
 fn slow_with(sends_parts: bool) -> impl Fn(&mut TransportConfig) {
     move |config| {
         slow(config);
-        config.snapshot_limits.sends_parts = sends_parts;
+        config.snapshot_limits.set_sends_parts(sends_parts);
     }
 }
 
@@ -258,7 +258,8 @@ async fn without_threads_the_handler_gets_only_whole_databases_that_fit_in_memor
     for sends_parts in [true, false] {
         let set = |config: &mut TransportConfig| {
             let limits = &mut config.snapshot_limits;
-            (limits.uses_threads, limits.sends_parts) = (false, sends_parts);
+            limits.uses_threads = false;
+            limits.set_sends_parts(sends_parts);
             limits.message_bytes_max = LIMIT as u64;
         };
         let (one, two, _) = connect_to(Member::of(config_with(2, set)), Fault::None, set);
@@ -291,7 +292,8 @@ async fn sends_a_file_from_its_position() {
 #[tokio::test]
 async fn the_peer_discards_a_file_that_has_changed() {
     for sends_parts in [true, false] {
-        let (one, two, _) = connect(Fault::None, |it| it.snapshot_limits.sends_parts = sends_parts);
+        let (one, two, _) =
+            connect(Fault::None, |it| it.snapshot_limits.set_sends_parts(sends_parts));
         let mut file = tempfile::tempfile().unwrap();
         file.set_len(1 << 20).unwrap();
         file.set_modified(std::time::UNIX_EPOCH).unwrap();
@@ -373,7 +375,7 @@ async fn a_reader_may_pause_for_minutes() {
     for (sends_parts, pauses) in [(true, &[7, 0]), (true, &[200, 300]), (false, &[200, 0])] {
         let two = Member::of(config_with(2, without_threads));
         let (one, two, link) = connect_to(two, Fault::ResetsIdle, |config| {
-            config.snapshot_limits.sends_parts = sends_parts;
+            config.snapshot_limits.set_sends_parts(sends_parts);
         });
         send(&one, pausing(pauses)).outcome().await.unwrap();
         assert!(two.recorder.databases() == [Ok(database(2 << 20))], "{pauses:?}");

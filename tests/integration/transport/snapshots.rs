@@ -19,7 +19,7 @@ pub(crate) fn body(bytes: Vec<u8>) -> SnapshotBody {
 
 /// Sends snapshots as they are sent to etcd. `snapshot_parts` has the same cases in parts.
 fn as_one_request(config: &mut TransportConfig) {
-    config.snapshot_limits.sends_parts = false;
+    config.snapshot_limits.set_sends_parts(false);
 }
 
 /// Waits until a condition holds. Virtual time stops while a thread blocks, so this measures real time.

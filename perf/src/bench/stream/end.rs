@@ -36,7 +36,7 @@ pub(crate) fn run(args: &Args) -> ExitCode {
     match args.transport {
         Which::Raftwire => drive(Ours::start),
         Which::RaftwireWithoutParts => drive::<Ours>(|start, stub| {
-            Ours::start_with(start, stub, |it| it.snapshot_limits.sends_parts = false)
+            Ours::start_with(start, stub, |it| it.snapshot_limits.set_sends_parts(false))
         }),
         Which::Plain => drive(Plain::start),
         Which::Tonic => drive(Tonic::start),
