@@ -9,16 +9,11 @@ use std::io;
 use std::net::IpAddr;
 use tokio::net::lookup_host;
 use tokio::task::JoinSet;
-use tokio_rustls::rustls::crypto::SecureRandom;
 
 /// Checks that the certificate contains the address or one of its host names.
 ///
 /// Source: etcd 3.7.4, `client/pkg/transport/listener_tls.go:223-252` (`checkCertSAN`).
-pub(super) async fn check_address(
-    names: &AltNames,
-    address: IpAddr,
-    random: &'static dyn SecureRandom,
-) -> io::Result<()> {
+pub(super) async fn check_address(names: &AltNames, address: IpAddr) -> io::Result<()> {
     let AltNames { hosts, addresses, .. } = names;
     if (hosts.is_empty() && addresses.is_empty())
         || addresses.iter().any(|it| it.to_canonical() == address)
@@ -29,7 +24,7 @@ pub(super) async fn check_address(
         // Many networks do not answer reverse lookups. Waiting for one would use up the time of the handshake.
         let (mut lookups, wanted) = (JoinSet::new(), hosts.clone());
         let is_wanted = move |name: &str| wanted.iter().any(|host| is_host(host, name));
-        lookups.spawn(has_name(address, is_wanted, random));
+        lookups.spawn(has_name(address, is_wanted));
         lookups.spawn(one_resolves_to(hosts.clone(), address));
         while let Some(is_found) = lookups.join_next().await {
             if is_found? {

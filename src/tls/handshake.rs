@@ -206,13 +206,12 @@ impl Tls {
     ) -> io::Result<TlsStream<S>> {
         let accepting = async {
             let server = self.sides().await?.server;
-            let random = server.crypto_provider().secure_random;
             let stream = TlsAcceptor::from(server).accept(socket).await?;
             if let Some([certificate, ..]) = stream.get_ref().1.peer_certificates()
                 && let Some(from) = from.filter(|_| self.0.config.check_addresses)
             {
                 let parsed = Parsed::new(certificate).map_err(|flaw| invalid(flaw.0))?;
-                check_address(&parsed.extensions.names, from.to_canonical(), random).await?;
+                check_address(&parsed.extensions.names, from.to_canonical()).await?;
             }
             Ok(stream.into())
         };

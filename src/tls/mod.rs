@@ -64,7 +64,7 @@ pub(crate) use alpn::{is_hello_of_peer, lacks_protocol};
 pub use certificate::{Certificate, common_name};
 pub use config::{AllowedNames, KeyPairFiles, TlsConfig, TlsVersion};
 #[doc(hidden)]
-pub use dns::DnsQuery;
+pub use dns::Resolver;
 pub use error::TlsError;
 pub use handshake::Tls;
 pub use tokio_rustls::TlsStream;

@@ -4,16 +4,10 @@
 //!
 //! `dns.rs` sends the queries, and `address.rs` compares the names with a certificate.
 
-use super::{DnsQuery, files};
-use simple_dns::TYPE;
-use simple_dns::rdata::RData;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::time::Duration;
+use super::{Resolver, files};
+use std::net::{IpAddr, Ipv4Addr};
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
-use tokio_rustls::rustls::crypto::SecureRandom;
 
-const PORT: u16 = 53;
 /// Go and the system ignore further name servers.
 const SERVERS_MAX: usize = 3;
 /// How long a name server gets at most. All of them then fit into the time of a handshake.
@@ -28,11 +22,7 @@ enum HostsFile {
 }
 
 /// Returns whether `is_wanted` accepts a name of the address. A lookup that fails finds no name.
-pub(super) async fn has_name(
-    address: IpAddr,
-    is_wanted: impl Fn(&str) -> bool,
-    random: &'static dyn SecureRandom,
-) -> bool {
+pub(super) async fn has_name(address: IpAddr, is_wanted: impl Fn(&str) -> bool) -> bool {
     // On Windows, any user may create `\etc\hosts` or listen on port 53.
     if !cfg!(unix) {
         return first_name(address).await.is_some_and(|first| is_wanted(&first));
@@ -50,7 +40,9 @@ pub(super) async fn has_name(
     if is_wanted(&first) {
         return true;
     }
-    let Some(records) = ask_all(address, random).await else { return false };
+    let resolver = Resolver::from_file(&read("/etc/resolv.conf").await);
+    let resolver = resolver.limited(SERVERS_MAX, ANSWER_SECONDS_MAX);
+    let Ok(records) = resolver.ptr(&reverse_name(address)).await else { return false };
     let names = if records.is_empty() { listed } else { records };
     names.iter().any(|name| is_wanted(name))
 }
@@ -88,26 +80,6 @@ fn listed_names(hosts: &str, address: IpAddr) -> Vec<String> {
         (words.next()?.parse::<IpAddr>().ok()?.to_canonical() == address).then_some(words)
     });
     lines.flatten().map(str::to_owned).collect()
-}
-
-/// Returns the PTR records of the first name server that answers.
-async fn ask_all(address: IpAddr, random: &dyn SecureRandom) -> Option<Vec<String>> {
-    let (system, _) = resolv_conf::Config::parse_with_errors(&read("/etc/resolv.conf").await);
-    let mut id = [0; 2];
-    random.fill(&mut id).ok()?;
-    let query = DnsQuery::new(id, &reverse_name(address), TYPE::PTR).ok()?;
-    let time_max = Duration::from_secs(system.timeout.clamp(1, ANSWER_SECONDS_MAX).into());
-    for server in system.get_nameservers_or_local().into_iter().take(SERVERS_MAX) {
-        let server = SocketAddr::new(server.into(), PORT);
-        let names = query.ask(server, system.use_vc, |record| match record {
-            RData::PTR(name) => Some(name.0.to_string()),
-            _ => None,
-        });
-        if let Ok(Ok(names)) = timeout(time_max, names).await {
-            return Some(names);
-        }
-    }
-    None
 }
 
 /// Returns the name under which DNS has the PTR records of an address.

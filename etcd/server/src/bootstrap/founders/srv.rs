@@ -2,14 +2,13 @@
 //!
 //! Source: etcd `client/pkg/srv/srv.go`.
 
-use super::dns::Resolver;
-use super::{Founders, FoundersError, hosts};
+use super::{Founders, FoundersError, dns, hosts};
 use crate::config::Config;
 use raftwire::transport::PeerUrl;
 use tracing::{info, warn};
 
 pub(super) async fn find(config: &Config, domain: &str) -> Result<Founders, FoundersError> {
-    let resolver = Resolver::new().map_err(|error| FoundersError::Srv(error.to_string()))?;
+    let resolver = dns::resolver().map_err(|error| FoundersError::Srv(error.to_string()))?;
     let suffix = config.founding.discovery_srv_name.as_ref().map(|name| format!("-{name}"));
     let (mut founders, mut results) = (Founders::default(), Vec::new());
     for (scheme, service) in [("https", "etcd-server-ssl"), ("http", "etcd-server")] {
