@@ -11,6 +11,8 @@ mod carried;
 mod choices;
 mod codecs;
 mod compare;
+#[cfg(feature = "compression")]
+mod compression;
 mod decode;
 mod encode;
 mod env;
@@ -28,8 +30,6 @@ pub mod naive;
 mod other_type;
 #[cfg(feature = "framed")]
 mod own_codec;
-#[cfg(feature = "compression")]
-mod packs;
 mod protobuf;
 mod raftpb;
 mod round_trip;
@@ -84,7 +84,7 @@ pub const TARGETS: &[(&str, Body)] = &[
     #[cfg(feature = "net")]
     ("call_frames", calls::frames),
     #[cfg(feature = "compression")]
-    ("packs", packs::packs),
+    ("packs", compression::sections),
     #[cfg(feature = "secret")]
     ("secret_proof", crate::transport::protocol::secret::fuzzing::secret_proof),
     #[cfg(feature = "tls-no-provider")]

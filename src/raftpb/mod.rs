@@ -77,7 +77,7 @@ pub use types::{
 };
 pub(crate) use varint::{VARINT_BYTES_MAX, put_varint};
 #[cfg(feature = "net")]
-pub(crate) use wire::Packed;
+pub(crate) use wire::EncodedMessage;
 pub use wire::Wire;
 
 /// How deeply messages and groups may be nested. prost has the same limit.

@@ -58,13 +58,13 @@ impl Wire for Message {
 
 /// A message of any type in one allocation of its own. It keeps no receive block alive.
 #[cfg(feature = "net")]
-pub(crate) struct Packed {
+pub(crate) struct EncodedMessage {
     bytes: Bytes,
     dialect: Dialect,
 }
 
 #[cfg(feature = "net")]
-impl Packed {
+impl EncodedMessage {
     /// Copies a message that was received in `dialect`.
     pub(crate) fn new<M: RaftMessage>(message: &M, dialect: Dialect) -> Option<Self> {
         // The dialect of 3.6 has all fields that etcd's dialects have.
@@ -75,7 +75,7 @@ impl Packed {
     }
 
     /// Takes a message that was encoded in `dialect`.
-    pub(crate) const fn encoded(bytes: Bytes, dialect: Dialect) -> Self {
+    pub(crate) const fn from_bytes(bytes: Bytes, dialect: Dialect) -> Self {
         Self { bytes, dialect }
     }
 
@@ -83,7 +83,7 @@ impl Packed {
         self.bytes.len()
     }
 
-    pub(crate) fn unpack<M: RaftMessage>(&self) -> Option<M> {
+    pub(crate) fn decode<M: RaftMessage>(&self) -> Option<M> {
         let Self { bytes, dialect } = self;
         decode_message(fields(bytes), *dialect, &mut SharedPayloads::detached(bytes, u64::MAX)).ok()
     }

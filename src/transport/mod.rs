@@ -4,8 +4,8 @@
 //! create it: `host.transport()` returns it with openraft, and `network.transport()` with raft-rs. For a raft of your own,
 //! start with [the example](#example).
 //!
-//! A *member* is one process with its transport, and a [`MemberId`](crate::MemberId) is its id. The guide calls it a host.
-//! A *peer* is another member, as this one sees it.
+//! A *member* is one process with its transport, and a [`MemberId`](crate::MemberId) is its id. The adapters call it a host.
+//! A *peer* is another member, as this one sees it. A *node* is one raft instance of one group.
 //!
 //! ```
 //! use raftwire::MemberId;
@@ -63,7 +63,7 @@
 //! | dial through a proxy | [`Proxies`] |
 //! | tune sockets, and the pauses between dials | [`SocketOptions`], [`Redial`] |
 //! | answer other requests on the transport's port | [`HttpHandler`], [`HttpRequest`], [`HttpResponse`], [`ResponseFuture`] |
-//! | tell why a compressed stream is invalid | [`PackError`] |
+//! | tell why a compressed stream is invalid | [`CompressionError`] |
 //! | compare versions as etcd does | [`Version`], [`VersionError`] |
 //! | serve etcd's `/v2/stats` | `LeaderStats`, `FollowerStats`, `LatencyStats`, `SendCounts`, `SelfStats`, `LeaderInfo`, `MemberState` (`serde`) |
 //!
@@ -257,13 +257,14 @@ pub use net::proxy::{Dialer, Purpose, Via};
 pub use net::socket::{BoxSocket, Dial, DialFuture, ResolveFuture, Socket, SocketOptions, TcpDial};
 #[cfg(feature = "compression")]
 #[doc(hidden)]
-pub use protocol::compression::Unpacker;
+pub use protocol::compression::Decompressor as Unpacker;
 pub use protocol::response::HttpResponse;
 #[cfg(feature = "secret")]
 pub use protocol::secret::Secret;
 pub use protocol::url::{PeerUrl, UrlError};
 pub use protocol::version::{Version, VersionError};
 pub use report::call_error::{CallError, CallErrorKind};
+pub use report::compression_error::CompressionError;
 pub use report::error::{ConnectionError, SendError, TransportError};
 pub use report::event::{Direction, Event, StreamKind};
 #[cfg(feature = "serde")]
@@ -272,7 +273,6 @@ pub use report::json_stats::{
 };
 pub use report::measurements::ProbeStats;
 pub use report::message_class::MessageClass;
-pub use report::pack_error::PackError;
 pub use report::snapshot_counters::SnapshotStats;
 pub use report::stats::{PeerStats, PipelineStats, QueueLevel, StreamStats};
 pub use report::status::PeerStatus;

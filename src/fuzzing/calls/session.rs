@@ -3,8 +3,8 @@
 use super::{BYTES_MAX, admit};
 use crate::GroupId;
 use crate::fuzzing::Choices;
-use crate::transport::calls::frame::{CANCEL, HEARTBEAT, Head, PIECE, PIECE_BYTES, Status};
-use crate::transport::calls::inbox::Received;
+use crate::transport::calls::frame::{CANCEL, FrameHead, HEARTBEAT, PIECE, PIECE_BYTES, Status};
+use crate::transport::calls::inbox::ReceivedFrame;
 use bytes::{Buf, BufMut, Bytes};
 
 /// The longest body of the first two lanes.
@@ -17,7 +17,7 @@ pub(super) struct Session {
     pub(super) bytes_max: usize,
     pub(super) stream: Vec<u8>,
     /// What the inbox must return before the first damaged or invalid frame.
-    pub(super) expected: Vec<Received<()>>,
+    pub(super) expected: Vec<ReceivedFrame<()>>,
     pub(super) is_damaged: bool,
     /// The valid frames are followed by one that the inbox must reject.
     pub(super) is_invalid: bool,
@@ -26,7 +26,7 @@ pub(super) struct Session {
 
 struct Call {
     id: u64,
-    head: Head,
+    head: FrameHead,
     body: Bytes,
     unsent: Bytes,
 }
@@ -64,7 +64,7 @@ impl Session {
                 self.stream.put_u64(id);
                 let mut lanes = self.lanes.iter_mut();
                 let was_partial = lanes.any(|lane| lane.take_if(|call| call.id == id).is_some());
-                self.expect(Received::Cancel { id, was_partial });
+                self.expect(ReceivedFrame::Cancel { id, was_partial });
             }
             kind => {
                 while self.lanes[lane].is_some() {
@@ -85,10 +85,10 @@ impl Session {
             _ => LANE_BYTES_MAX[1] + choices.below(2),
         };
         let head = if choices.one_in(2) {
-            Head::Answer(choices.pick(&Status::ALL))
+            FrameHead::Answer(choices.pick(&Status::ALL))
         } else {
             let name = "n".repeat(choices.pick(&[3, 0, 127, 128, 255])).into();
-            Head::Request { group: GroupId(choices.number()), name }
+            FrameHead::Request { group: GroupId(choices.number()), name }
         };
         let (id, body) = (choices.number(), Bytes::from(choices.payload(len)));
         head.write(id, len, &mut self.stream);
@@ -107,11 +107,15 @@ impl Session {
             call.unsent.is_empty()
         });
         if let Some(Call { id, head, body, .. }) = ended {
-            self.expect(Received::Whole { id, head, body: admit(body.len()).map(|()| (body, ())) });
+            self.expect(ReceivedFrame::Whole {
+                id,
+                head,
+                body: admit(body.len()).map(|()| (body, ())),
+            });
         }
     }
 
-    fn expect(&mut self, received: Received<()>) {
+    fn expect(&mut self, received: ReceivedFrame<()>) {
         if !self.is_damaged {
             self.expected.push(received);
         }

@@ -3,9 +3,9 @@
 //!
 //! `http_server.rs` parses the requests, and `route.rs` checks them. Neither does I/O.
 
-use super::excursion::Place;
 use super::http_server::{HttpServer, Refusal, Request, Step, http_date};
 use super::route::{Endpoint, moved, without_host};
+use super::runtime_choice::RuntimeChoice;
 use crate::MemberId;
 use crate::error::Fault;
 use crate::http::{Body, Headers};
@@ -14,19 +14,19 @@ use crate::transport::context::TaskContext;
 use crate::transport::context::remotes::claim;
 use crate::transport::context::slots::{Evicted, Slot};
 use crate::transport::dial::arrival;
-use crate::transport::net::body::{BodyReader, BodyTimeout};
-use crate::transport::net::receipts::POSTED_BYTES_MIN;
+use crate::transport::net::body::{BodyTimeout, SocketBody};
+use crate::transport::net::progress_reports::POSTED_BYTES_MIN;
 use crate::transport::net::socket::{register_here, write_all};
 use crate::transport::peer::contact::Claim;
 use crate::transport::pipeline::delivery::{CODEC_LIMITS, Origin, explain_undecodable};
 use crate::transport::pipeline::receiver::MessageReceiver;
+use crate::transport::protocol::reported_identity::ReportedIdentity;
 use crate::transport::protocol::request::precondition;
 use crate::transport::protocol::response::{HttpResponse, write_calls_head, write_push_head};
-use crate::transport::protocol::signature::Signature;
 use crate::transport::protocol::snapshot_part::{PartKind, SNAPSHOT, WAITS};
 use crate::transport::protocol::stream_codec::StreamCodec;
-use crate::transport::report::event::Facts;
-use crate::transport::send::Carriage;
+use crate::transport::report::event::LogDetails;
+use crate::transport::send::StreamFraming;
 use crate::transport::snapshots::receive::{self, Incoming};
 use crate::transport::snapshots::receive_parts;
 use crate::transport::streams::outgoing::Outgoing;
@@ -54,21 +54,21 @@ pub(crate) async fn serve_connection<M: TransportMessage>(
     if context.config.http_handler.is_none() {
         return serve(context, socket, slot, None).await;
     }
-    let place = Place::default();
-    place.clone().run(Box::pin(serve(context, socket, slot, Some(place)))).await;
+    let runtime_choice = RuntimeChoice::default();
+    runtime_choice.clone().run(Box::pin(serve(context, socket, slot, Some(runtime_choice)))).await;
 }
 
 async fn serve<M: TransportMessage>(
     context: Arc<TaskContext<M>>,
     socket: BoxSocket,
     mut slot: Slot,
-    place: Option<Place>,
+    runtime_choice: Option<RuntimeChoice>,
 ) {
-    let mut connection = Connection { place, ..Connection::new(&context, socket, &slot) };
+    let mut connection = Connection { runtime_choice, ..Connection::new(&context, socket, &slot) };
     let requested = while_held(&context, &mut slot, connection.answer_requests()).await;
-    let (codec, to, carriage, is_packed) = match requested.flatten() {
-        Some(Requested::Stream { codec, to, carriage, is_packed }) => {
-            (codec, to, carriage, is_packed)
+    let (codec, to, framing, is_compressed) = match requested.flatten() {
+        Some(Requested::Stream { codec, to, framing, is_compressed }) => {
+            (codec, to, framing, is_compressed)
         }
         Some(Requested::Calls { from, bytes_max }) => {
             while_held(&context, &mut slot, connection.answer_calls(from, bytes_max)).await;
@@ -87,14 +87,14 @@ async fn serve<M: TransportMessage>(
         }
         None => return,
     };
-    let is_appends = carriage == Carriage::Appends;
+    let is_appends = framing == StreamFraming::DuplexAppends;
     let answers = is_appends.then(|| context.pool_for_answers(connection.is_peer));
     drop(slot);
     if let Some(peer) = context.peers.receiver(to) {
         let stream = Outgoing {
             codec,
-            carriage,
-            is_packed,
+            framing,
+            is_compressed,
             answers,
             reader: connection.claim,
             is_raftwire: connection.server.is_raftwire,
@@ -130,14 +130,14 @@ pub(super) async fn while_held<M: 'static, T>(
 
 /// What the rest of a connection carries.
 enum Requested {
-    Stream { codec: StreamCodec, to: MemberId, carriage: Carriage, is_packed: bool },
+    Stream { codec: StreamCodec, to: MemberId, framing: StreamFraming, is_compressed: bool },
     Calls { from: MemberId, bytes_max: usize },
     Push { kind: StreamKind, from: MemberId },
 }
 
 /// How many bytes of responses may wait while requests are left to answer.
 ///
-/// Pipelined requests then share a write, and a client that never reads holds little memory.
+/// Requests that arrive together then share a write, and a client that never reads holds little memory.
 const RESPONSES_BYTES_MAX: usize = 16 << 10;
 
 /// An accepted connection that has not opened a stream.
@@ -166,7 +166,7 @@ struct Connection<'a, M: TransportMessage> {
     /// The sender of the last message since the last read.
     delivered: Option<MemberId>,
     /// Lets the connection change its runtime. Only a transport with an `HttpHandler` has one.
-    place: Option<Place>,
+    runtime_choice: Option<RuntimeChoice>,
 }
 
 impl<'a, M: TransportMessage> Connection<'a, M> {
@@ -177,7 +177,7 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
             socket,
             from: slot.from,
             is_peer: slot.is_peer,
-            is_member: slot.is_peer || slot.from.is_some_and(|it| context.has_node_at(it.ip())),
+            is_member: slot.is_peer || slot.from.is_some_and(|it| context.has_member_at(it.ip())),
             claim: Claim::default(),
             opened: Instant::now(),
             slot: slot.number,
@@ -186,7 +186,7 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
             messages: None,
             responses: Vec::new(),
             delivered: None,
-            place: None,
+            runtime_choice: None,
         }
     }
 
@@ -226,16 +226,16 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
                     return Some(Requested::Push { kind, from });
                 }
                 Step::Receive(request) => self.answer(request).await?,
-                Step::OpenStream { codec, to, is_chunked, is_packed } => {
+                Step::OpenStream { codec, to, is_chunked, is_compressed } => {
                     self.write_responses().await?;
-                    let carriage =
-                        if is_chunked { Carriage::Chunked } else { Carriage::UntilClose };
-                    return Some(Requested::Stream { codec, to, carriage, is_packed });
+                    let framing =
+                        if is_chunked { StreamFraming::Chunked } else { StreamFraming::UntilClose };
+                    return Some(Requested::Stream { codec, to, framing, is_compressed });
                 }
-                Step::OpenDuplex { codec, to, is_packed } => {
+                Step::OpenDuplex { codec, to, is_compressed } => {
                     self.write_responses().await?;
-                    let carriage = Carriage::Appends;
-                    return Some(Requested::Stream { codec, to, carriage, is_packed });
+                    let framing = StreamFraming::DuplexAppends;
+                    return Some(Requested::Stream { codec, to, framing, is_compressed });
                 }
                 Step::Close(refusal) => {
                     if let Some(refusal) = refusal {
@@ -256,7 +256,7 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
     /// Moves the connection to the runtime that must handle `step`.
     /// The HTTP handler may choose the runtime for a member's request. All other steps run on the transport's runtime.
     async fn change_runtime(&mut self, step: &Step) -> Option<()> {
-        let Some(place) = self.place.clone() else { return Some(()) };
+        let Some(runtime_choice) = self.runtime_choice.clone() else { return Some(()) };
         let runtime = match (step, &self.context.config.http_handler) {
             (Step::Receive(Request { endpoint: Endpoint::Other, head, .. }), Some(handler))
                 if self.is_member =>
@@ -265,14 +265,14 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
             }
             _ => None,
         };
-        let (is_away, wants_away) = (place.is_away(), runtime.is_some());
+        let (is_away, wants_away) = (runtime_choice.is_away(), runtime.is_some());
         if is_away || wants_away {
             // Send the pending responses first, because the other runtime may be blocked.
             // This also emits `Event::Delivered` before the connection leaves the transport's runtime.
             self.write_responses().await?;
         }
         if is_away != wants_away {
-            place.go(runtime).await;
+            runtime_choice.go(runtime).await;
             register_here(&mut self.socket);
         }
         Some(())
@@ -378,7 +378,7 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
         let date = http_date(Timestamp::now());
         response.write(&date, request.head.method == "HEAD", closes, &mut self.responses);
         if response.status >= 400 {
-            self.server.refused = Signature::of_request(&request.head.headers);
+            self.server.refused = ReportedIdentity::of_request(&request.head.headers);
             self.report(&Refusal::of(&response));
         }
         if closes {
@@ -407,10 +407,10 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
         let room = &context.chunked_room[usize::from(self.is_peer)];
         let is_large = request.body.bytes_left().is_none_or(|bytes| bytes >= POSTED_BYTES_MIN);
         let body = self.body(&mut request.body);
-        body.timeout.receipts = peer.as_ref().filter(|_| is_large).map(|it| it.receipts.clone());
+        body.timeout.progress = peer.as_ref().filter(|_| is_large).map(|it| it.progress.clone());
         #[cfg(feature = "compression")]
         let received = match context.identity.compresses_with(&request.head.headers) {
-            true => receiver.receive_packed(body).await,
+            true => receiver.receive_compressed(body).await,
             false => receiver.receive(body, room).await,
         };
         #[cfg(not(feature = "compression"))]
@@ -529,9 +529,9 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
         }
     }
 
-    fn body<'b>(&'b mut self, body: &'b mut Body) -> BodyReader<'b> {
+    fn body<'b>(&'b mut self, body: &'b mut Body) -> SocketBody<'b> {
         self.body_timeout = BodyTimeout::new(self.context.config.timeouts.read);
-        BodyReader {
+        SocketBody {
             socket: &mut self.socket,
             unparsed: &mut self.server.unparsed,
             body,
@@ -545,7 +545,7 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
         let (sender, error) = (&self.server.refused, precondition(text.as_bytes()));
         let difference = sender.difference(&error, None, &self.context.config);
         let (sender, difference) = (sender.member, difference.as_deref());
-        self.context.emit_with(&event, Facts { address: None, sender, difference });
+        self.context.emit_with(&event, LogDetails { address: None, sender, difference });
     }
 
     /// Writes the last responses, and closes the connection.

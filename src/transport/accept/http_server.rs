@@ -19,8 +19,8 @@ use crate::transport::peer::contact::Membership;
 use crate::transport::protocol::identity::{
     DUPLEX, Identity, is_raftwire, names_duplex, reads_short_frames,
 };
+use crate::transport::protocol::reported_identity::ReportedIdentity;
 use crate::transport::protocol::response::{HttpResponse, write_duplex_head, write_stream_head};
-use crate::transport::protocol::signature::Signature;
 use crate::transport::protocol::stream_codec::StreamCodec;
 use bytes::{Buf, BytesMut};
 use jiff::Timestamp;
@@ -41,7 +41,7 @@ pub(super) struct HttpServer {
     pub(super) is_raftwire: bool,
     pub(super) reads_short_frames: bool,
     /// The ids, the version and the dialect from the headers of the last refused request, for the log.
-    pub(super) refused: Signature,
+    pub(super) refused: ReportedIdentity,
 }
 
 /// What the caller does next.
@@ -61,9 +61,9 @@ pub(super) enum Step {
     /// Read the body of the request, and answer it.
     Receive(Request),
     /// Write the stream as the body of the response.
-    OpenStream { codec: StreamCodec, to: MemberId, is_chunked: bool, is_packed: bool },
+    OpenStream { codec: StreamCodec, to: MemberId, is_chunked: bool, is_compressed: bool },
     /// Write the `msgapp` stream, and read its answers. Both directions have chunks.
-    OpenDuplex { codec: StreamCodec, to: MemberId, is_packed: bool },
+    OpenDuplex { codec: StreamCodec, to: MemberId, is_compressed: bool },
 }
 
 /// The status and the text of an error response, for [`Event::Refused`](crate::transport::Event::Refused).
@@ -113,7 +113,7 @@ impl HttpServer {
             greeter: Greeter::default(),
             is_raftwire: false,
             reads_short_frames: false,
-            refused: Signature::default(),
+            refused: ReportedIdentity::default(),
         }
     }
 
@@ -143,7 +143,7 @@ impl HttpServer {
             Err(error) => {
                 let response = HttpResponse::error(400, &error.to_string());
                 response.write(&http_date(now()), false, true, out);
-                self.refused = Signature::default();
+                self.refused = ReportedIdentity::default();
                 return Step::Close(Some(Refusal::of(&response)));
             }
         };
@@ -158,17 +158,17 @@ impl HttpServer {
                 Step::Refused(refusal) => Step::Close(Some(refusal)),
                 _ => Step::Close(None),
             };
-            self.refused = Signature::of_request(&head.headers);
+            self.refused = ReportedIdentity::of_request(&head.headers);
             response.write(&http_date(now()), is_head, matches!(step, Step::Close(_)), out);
             return step;
         }
         let mut refuse = |response: HttpResponse, now: Timestamp, closes: bool| {
             response.write(&http_date(now), is_head, closes, out);
-            self.refused = Signature::of_request(&head.headers);
+            self.refused = ReportedIdentity::of_request(&head.headers);
             let refusal = Refusal::of(&response);
             if closes { Step::Close(Some(refusal)) } else { Step::Refused(refusal) }
         };
-        let is_packed = is_chunked && identity.compresses_with(&head.headers);
+        let is_compressed = is_chunked && identity.compresses_with(&head.headers);
         match route(&head, identity, membership) {
             Err(response) => refuse(response, now(), closes),
             Ok(Endpoint::Other) if !self.serves_others => {
@@ -192,8 +192,8 @@ impl HttpServer {
             Ok(Endpoint::Stream { codec, from })
                 if identity.wants_duplex(codec) && names_duplex(&head.headers) && !closes =>
             {
-                write_duplex_head(identity, is_packed, out);
-                Step::OpenDuplex { codec, to: from, is_packed }
+                write_duplex_head(identity, is_compressed, out);
+                Step::OpenDuplex { codec, to: from, is_compressed }
             }
             Ok(Endpoint::Stream { codec, from }) => {
                 let closes = !head.keeps_alive();
@@ -203,12 +203,12 @@ impl HttpServer {
                     identity,
                     &http_date(now()),
                     self.is_raftwire,
-                    is_packed,
+                    is_compressed,
                     is_chunked,
                     closes,
                     out,
                 );
-                Step::OpenStream { codec, to: from, is_chunked, is_packed }
+                Step::OpenStream { codec, to: from, is_chunked, is_compressed }
             }
             Ok(endpoint) => Step::Receive(Request { endpoint, head, body }),
         }

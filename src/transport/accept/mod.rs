@@ -10,11 +10,11 @@
 //! A new kind of request needs an `Endpoint` in `route.rs`, and its answer in `connection.rs`.
 
 mod connection;
-mod excursion;
 mod greeting;
 mod http_server;
 mod listener;
 mod route;
+mod runtime_choice;
 #[cfg(feature = "tls-no-provider")]
 mod secure;
 

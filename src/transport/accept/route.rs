@@ -165,7 +165,7 @@ fn check_calls(
     };
     match membership(from, headers) {
         Membership::Removed => Err(HttpResponse::error(410, "removed member")),
-        // A node that has moved must be able to forward writes while its old streams still look open.
+        // A member that has moved must be able to forward writes while its old streams still look open.
         Membership::ConnectedElsewhere if identity.dialect.is_none() => Err(connected_elsewhere()),
         _ => Ok(Endpoint::Calls { from, bytes_max }),
     }

@@ -1,4 +1,4 @@
-//! A call by a node that has no id yet.
+//! A call by a member that has no id yet.
 //!
 //! Calls between members are in `calls.rs`.
 
@@ -6,7 +6,7 @@ use crate::MemberId;
 use crate::raftpb::Message;
 use crate::transport::net::client::HttpClient;
 use crate::transport::peer::Peer;
-use crate::transport::peer::contact::circumstances;
+use crate::transport::peer::contact::dial_details;
 use crate::transport::report::call_error::{CallError, CallErrorKind, Texts};
 use crate::transport::{
     ConnectionError, PeerUrl, Purpose, Transport, TransportConfig, TransportError,
@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::{self, Instant};
 
-/// Makes one [call](Transport::call) to whichever member listens at `url`. A node that joins can ask for its id this way.
+/// Makes one [call](Transport::call) to whichever member listens at `url`. A member that joins can ask for its id this way.
 ///
 /// `config` has the settings of the cluster, such as its id, TLS and secret. Its `id` and `urls` are ignored, and the handler
 /// sees a random id as the caller. Each such call opens two connections.
@@ -55,8 +55,8 @@ pub async fn call_address(
                 _ => None,
             };
             let dialed = if config.names.are_own() { urls } else { &[] };
-            let circumstances = circumstances(dialed, difference.as_deref());
-            let texts = Box::new(Texts { peer: "0".to_owned(), circumstances });
+            let dial_details = dial_details(dialed, difference.as_deref());
+            let texts = Box::new(Texts { peer: "0".to_owned(), dial_details });
             Err(CallError {
                 peer: MemberId(0),
                 kind,

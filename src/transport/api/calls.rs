@@ -1,10 +1,10 @@
 //! The methods that make and answer calls. `call_tasks` carries the calls.
 
-use crate::transport::call_tasks::caller::LinkTask;
+use crate::transport::call_tasks::caller::CallerTask;
 use crate::transport::calls::Call;
-use crate::transport::calls::frame::Head;
-use crate::transport::calls::handlers::{Handler, answer, outcome};
-use crate::transport::calls::link::{Link, check_length};
+use crate::transport::calls::frame::FrameHead;
+use crate::transport::calls::handlers::{CallHandler, answer, outcome};
+use crate::transport::calls::link::{CallLink, check_length};
 use crate::transport::calls::replies::OpenCalls;
 use crate::transport::peer::Peer;
 use crate::transport::report::call_error::{CallError, CallErrorKind, NAME_BYTES_MAX};
@@ -34,7 +34,7 @@ impl<M: TransportMessage> Transport<M> {
         H: Fn(Call) -> F + Send + Sync + 'static,
         F: Future<Output = Result<Bytes, Box<dyn Error + Send + Sync>>> + Send + 'static,
     {
-        self.handlers.set(name, &Handler::Task(Arc::new(move |call| Box::pin(handler(call)))));
+        self.handlers.set(name, &CallHandler::Task(Arc::new(move |call| Box::pin(handler(call)))));
     }
 
     /// Sends `request` to the [handler](Self::answer_calls) `name` of `peer`, and returns its answer.
@@ -133,10 +133,10 @@ impl<M: TransportMessage> Transport<M> {
             let handler = self.handlers.find(name).ok_or(CallErrorKind::NoHandler)?;
             *may_have_run = true;
             let (status, body) = match handler {
-                Handler::Task(handler) => {
+                CallHandler::Task(handler) => {
                     answer(handler, Call { from: to, group, request, reply: None }, bytes_max).await
                 }
-                Handler::Ordered(handler) => {
+                CallHandler::Ordered(handler) => {
                     let calls = OpenCalls::new(bytes_max);
                     handler(calls.open(0, (to, group), request, None));
                     let answer = poll_fn(|cx| {
@@ -151,7 +151,7 @@ impl<M: TransportMessage> Transport<M> {
         }
         loop {
             let peer = self.peers.receiver(to).ok_or(CallErrorKind::UnknownPeer)?;
-            let head = Head::Request { group, name: name.into() };
+            let head = FrameHead::Request { group, name: name.into() };
             let result = self.link(&peer).call(head, request.clone(), may_have_run).await;
             let Err(CallErrorKind::Connection(error)) = &result else {
                 return result;
@@ -164,26 +164,26 @@ impl<M: TransportMessage> Transport<M> {
     }
 
     /// Returns the link to a peer. Starts a new one if the last one has ended, or has missed a link heartbeat.
-    pub(super) fn link(&self, peer: &Arc<Peer>) -> Arc<Link> {
+    pub(super) fn link(&self, peer: &Arc<Peer>) -> Arc<CallLink> {
         let mut last = lock(&peer.calls.link);
         let silence_max = self.config.timeouts.heartbeat * 3 / 2;
         if let Some(link) = last.as_ref().filter(|link| link.takes_calls(silence_max)) {
             return link.clone();
         }
         let refused_at = last.as_ref().and_then(|link| link.refused_at());
-        let link = last.insert(Arc::new(Link::new())).clone();
+        let link = last.insert(Arc::new(CallLink::new())).clone();
         let mut links = lock(&peer.calls.links);
         links.retain(|it| it.strong_count() > 0);
         links.push(Arc::downgrade(&link));
         drop((links, last));
         // If the transport does not run, the task is dropped, which ends the link. Its sinks must run outside of the lock.
-        let (hand_over, handed_over) = oneshot::channel::<LinkTask>();
+        let (hand_over, handed_over) = oneshot::channel::<CallerTask>();
         let _ = self.tasks.state().spawn(|context| async move {
             if let Ok(task) = handed_over.await {
                 task.run(context, refused_at).await;
             }
         });
-        drop(hand_over.send(LinkTask { link: link.clone(), peer: peer.clone() }));
+        drop(hand_over.send(CallerTask { link: link.clone(), peer: peer.clone() }));
         link
     }
 }

@@ -3,9 +3,9 @@
 use crate::error::EncodeErrorKind::{Entries, Limit};
 use crate::raftpb::RaftMessage;
 use crate::transport::calls::Call;
-use crate::transport::calls::handlers::Handler;
+use crate::transport::calls::handlers::CallHandler;
 use crate::transport::calls::link::{ORDERED, Ordered, Sink};
-use crate::transport::peer::contact::{Membership, Naming, circumstances};
+use crate::transport::peer::contact::{KindChange, Membership, dial_details};
 use crate::transport::report::call_error::{CallError, CallErrorKind, Texts};
 use crate::transport::send::PipelineLane;
 use crate::transport::{
@@ -17,11 +17,11 @@ use bytes::Bytes;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
-pub use crate::transport::net::alarm::Alarm;
 pub use crate::transport::net::proxy::{Dialer, Purpose, Via};
+pub use crate::transport::net::timer::LazyTimer;
 pub use crate::transport::peer::outlet::{AppendWay, Outlet, PeerLifetime};
 #[cfg(feature = "compression")]
-pub use crate::transport::protocol::compression::Unpacker;
+pub use crate::transport::protocol::compression::Decompressor;
 pub use crate::transport::report::names::MemberNames;
 pub use crate::transport::send::deferral::{Commits, Deferral};
 pub use crate::transport::send::queue::Sending;
@@ -42,8 +42,8 @@ impl<M> Transport<M> {
         let within = self.config.timeouts.write;
         self.peers.find(peer).is_some_and(|it| {
             let has_posted = it.pipeline(PipelineLane::Append).level().bytes > 0;
-            it.receipts.is_reading_appends(written_bytes, within)
-                || (has_posted && it.receipts.is_reading_posts(within))
+            it.progress.is_reading_appends(written_bytes, within)
+                || (has_posted && it.progress.is_reading_posts(within))
         })
     }
 
@@ -85,13 +85,13 @@ impl<M> Transport<M> {
 
     /// Returns a suffix for the text of `error`, with the peer's address and both values of a differing setting. It is empty without an adapter.
     #[must_use]
-    pub fn circumstances(&self, peer: MemberId, error: &ConnectionError) -> String {
+    pub fn dial_details(&self, peer: MemberId, error: &ConnectionError) -> String {
         let is_wanted = self.config.names.are_own() && error.fault().is_some();
         let Some(peer) = self.peers.receiver(peer).filter(|_| is_wanted) else {
             return String::new();
         };
         let urls = peer.contact().urls();
-        circumstances(&urls, peer.difference(error, &self.config).as_deref())
+        dial_details(&urls, peer.difference(error, &self.config).as_deref())
     }
 
     /// Like [`is_old_peer`](Self::is_old_peer), but also returns true while the first lookup of the peer's name is slow.
@@ -105,7 +105,7 @@ impl<M> Transport<M> {
     }
 
     /// Waits until [`is_presumed_old`](Self::is_presumed_old) differs from `known`, and returns the new value.
-    pub async fn presumption_changed(&self, peer: MemberId, known: Option<bool>) -> Option<bool> {
+    pub async fn presumed_old_changed(&self, peer: MemberId, known: Option<bool>) -> Option<bool> {
         loop {
             let changed = self.peers.detection.changed.notified();
             match self.is_presumed_old(peer) {
@@ -120,8 +120,8 @@ impl<M> Transport<M> {
     /// It does not do so at once, because a leader that removes itself needs answers until that change is committed.
     pub fn set_named(&self, member: MemberId, is_named: bool) {
         match is_named {
-            true => drop(self.peers.rename_peer(member)),
-            false => self.peers.rename(member, Naming::Released),
+            true => drop(self.peers.confirm_peer(member)),
+            false => self.peers.change_kind(member, KindChange::Released),
         }
     }
 
@@ -148,7 +148,7 @@ impl<M: TransportMessage> Transport<M> {
     /// The handler must not block. It may call [`Call::answer`] after it has returned.
     /// Requests of up to 2 KiB share one buffer, so a kept request keeps that buffer allocated.
     pub fn answer_ordered_calls(&self, name: &str, handler: impl Fn(Call) + Send + Sync + 'static) {
-        self.handlers.set(name, &Handler::Ordered(Arc::new(handler)));
+        self.handlers.set(name, &CallHandler::Ordered(Arc::new(handler)));
     }
 
     /// Begins a call that overtakes no earlier ordered call to this peer and group. Returns its id.
@@ -206,17 +206,17 @@ impl<M: TransportMessage> Transport<M> {
         kind: CallErrorKind,
         may_have_run: bool,
     ) -> CallError {
-        let (kind, circumstances) = match &kind {
+        let (kind, dial_details) = match &kind {
             CallErrorKind::Connection(error) => match **error {
                 ConnectionError::Stopped if self.takes_calls() => {
                     (CallErrorKind::UnknownPeer, String::new())
                 }
                 ConnectionError::Stopped => (CallErrorKind::Stopped, String::new()),
-                _ => (kind.clone(), self.circumstances(peer, error)),
+                _ => (kind.clone(), self.dial_details(peer, error)),
             },
             _ => (kind, String::new()),
         };
-        let texts = Box::new(Texts { peer: self.config.names.of(peer), circumstances });
+        let texts = Box::new(Texts { peer: self.config.names.of(peer), dial_details });
         CallError { peer, kind, may_have_run, name: name.into(), texts }
     }
 }
@@ -243,5 +243,35 @@ impl SnapshotLimits {
     /// With `false`, each snapshot is one request, as it is to etcd. Tests and benchmarks compare the two forms.
     pub const fn set_sends_parts(&mut self, sends_parts: bool) {
         self.sends_parts = sends_parts;
+    }
+}
+
+#[doc(hidden)]
+impl CallError {
+    /// Returns a suffix for the text of `kind`, with the dialed address and both values of a differing setting.
+    #[must_use]
+    pub fn dial_details(&self) -> &str {
+        &self.texts.dial_details
+    }
+}
+
+// The former names, which the adapters still use.
+pub use LazyTimer as Alarm;
+
+#[doc(hidden)]
+impl<M> Transport<M> {
+    pub fn circumstances(&self, peer: MemberId, error: &ConnectionError) -> String {
+        self.dial_details(peer, error)
+    }
+
+    pub async fn presumption_changed(&self, peer: MemberId, known: Option<bool>) -> Option<bool> {
+        self.presumed_old_changed(peer, known).await
+    }
+}
+
+#[doc(hidden)]
+impl CallError {
+    pub fn circumstances(&self) -> &str {
+        self.dial_details()
     }
 }

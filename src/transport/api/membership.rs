@@ -4,7 +4,7 @@
 
 use crate::MemberId;
 use crate::transport::peer::Peer;
-use crate::transport::peer::contact::{Naming, Standing};
+use crate::transport::peer::contact::{KindChange, MemberKind};
 use crate::transport::peer::peers::Peers;
 use crate::transport::send::Close;
 use crate::transport::tasks::{Phase, TaskState, Tasks};
@@ -35,7 +35,7 @@ impl<M: TransportMessage> Transport<M> {
     ///
     /// Fails if `peer` is this member or 0, if a URL is [refused](crate::transport::Cleartext), or if the transport was stopped.
     pub fn add_peer(&self, peer: MemberId, urls: &[PeerUrl]) -> Result<(), TransportError> {
-        self.add(peer, Naming::Peer, urls)
+        self.add(peer, KindChange::Peer, urls)
     }
 
     /// Adds a remote: a member that is not a peer yet. The transport dials no streams from it, and sends it
@@ -52,7 +52,7 @@ impl<M: TransportMessage> Transport<M> {
     ///
     /// Fails if `remote` is this member or 0, if a URL is [refused](crate::transport::Cleartext), or if the transport was stopped.
     pub fn add_remote(&self, remote: MemberId, urls: &[PeerUrl]) -> Result<(), TransportError> {
-        self.add(remote, Naming::Remote, urls)
+        self.add(remote, KindChange::Remote, urls)
     }
 
     /// Makes a peer of a member that the transport knows only from its requests, with the addresses in them.
@@ -64,18 +64,23 @@ impl<M: TransportMessage> Transport<M> {
     ///
     /// Fails if there is no such peer or remote, or if the transport was stopped.
     pub fn adopt_remote(&self, remote: MemberId) -> Result<(), TransportError> {
-        let standing = self.peers.standing(remote).ok_or(TransportError::UnknownPeer)?;
-        if standing.is_peer() {
+        let kind = self.peers.kind(remote).ok_or(TransportError::UnknownPeer)?;
+        if kind.is_peer() {
             return Ok(());
         }
         let urls = self.peers.receiver(remote).ok_or(TransportError::UnknownPeer)?.contact().urls();
-        if urls.is_empty() && standing == Standing::Learned {
+        if urls.is_empty() && kind == MemberKind::Learned {
             return Err(TransportError::UnknownPeer);
         }
-        self.add(remote, Naming::Adopted, &urls)
+        self.add(remote, KindChange::Adopted, &urls)
     }
 
-    fn add(&self, id: MemberId, naming: Naming, urls: &[PeerUrl]) -> Result<(), TransportError> {
+    fn add(
+        &self,
+        id: MemberId,
+        change: KindChange,
+        urls: &[PeerUrl],
+    ) -> Result<(), TransportError> {
         self.config.check_urls(id, urls)?;
         if id == self.config.id || id.0 == 0 {
             return Err(TransportError::InvalidPeer);
@@ -86,7 +91,7 @@ impl<M: TransportMessage> Transport<M> {
             Phase::Started { .. } => true,
             Phase::Stopped => return Err(TransportError::Stopped),
         };
-        match self.peers.add(id, naming, urls, &self.config) {
+        match self.peers.add(id, change, urls, &self.config) {
             _ if !is_started => Ok(()),
             (_, true) => state.start_peers(),
             (peer, false) if peer.is_resting() => Ok(()),
@@ -104,7 +109,7 @@ impl<M: TransportMessage> Transport<M> {
     /// Fails if there is no such peer, or if a URL is [refused](crate::transport::Cleartext).
     pub fn update_peer(&self, peer: MemberId, urls: &[PeerUrl]) -> Result<(), TransportError> {
         self.config.check_urls(peer, urls)?;
-        self.peers.rename_peer(peer).ok_or(TransportError::UnknownPeer)?.contact().set_urls(urls);
+        self.peers.confirm_peer(peer).ok_or(TransportError::UnknownPeer)?.contact().set_urls(urls);
         Ok(())
     }
 
@@ -119,7 +124,7 @@ impl<M: TransportMessage> Transport<M> {
     /// As [`add_peer`](Self::add_peer).
     pub fn set_peer(&self, peer: MemberId, urls: &[PeerUrl]) -> Result<(), TransportError> {
         self.config.check_urls(peer, urls)?;
-        let Some(known) = self.peers.rename_peer(peer) else { return self.add_peer(peer, urls) };
+        let Some(known) = self.peers.confirm_peer(peer) else { return self.add_peer(peer, urls) };
         known.contact().move_to(urls);
         Ok(())
     }

@@ -16,11 +16,11 @@ mod switching;
 use crate::MemberId;
 use crate::transport::accept::Port;
 use crate::transport::api::runtime_end::AbortOnDrop;
-use crate::transport::calls::Handlers;
+use crate::transport::calls::CallHandlers;
 use crate::transport::context::pacer::Pacer;
-use crate::transport::context::{Starter, TaskContext};
+use crate::transport::context::{Spawner, TaskContext};
 use crate::transport::peer::peers::Peers;
-use crate::transport::peer::rest::Waker;
+use crate::transport::peer::rest::PeerWaker;
 use crate::transport::send::Close;
 #[cfg(feature = "tracing")]
 use crate::transport::tasks::start_log;
@@ -52,7 +52,7 @@ pub struct Transport<M = crate::raftpb::Message> {
     pub(crate) config: Arc<TransportConfig>,
     pub(crate) peers: Arc<Peers>,
     pacer: Arc<Pacer>,
-    pub(crate) handlers: Arc<Handlers>,
+    pub(crate) handlers: Arc<CallHandlers>,
     pub(crate) tasks: Arc<Tasks<M>>,
 }
 
@@ -111,11 +111,11 @@ impl<M: TransportMessage> Transport<M> {
         // No task must keep the transport alive.
         let tasks = Arc::downgrade(&self.tasks);
         let [same_tasks, waking] = [tasks.clone(), tasks.clone()];
-        let wake = Waker(AssertUnwindSafe(Box::new(move |peer| {
+        let wake = PeerWaker(AssertUnwindSafe(Box::new(move |peer| {
             _ = waking.upgrade().map(|it| it.state().wake(peer))
         })));
         self.peers.waker.get_or_init(|| wake);
-        let starter = Starter {
+        let spawner = Spawner {
             task: Box::new(move |task| _ = tasks.upgrade().map(|it| it.state().spawn(|_| task))),
             writers: Box::new(move |remote| {
                 _ = same_tasks.upgrade().map(|it| it.state().spawn_pipeline(&remote))
@@ -123,7 +123,7 @@ impl<M: TransportMessage> Transport<M> {
         };
         let (peers, pacer) = (self.peers.clone(), self.pacer.clone());
         let (config, calls) = (self.config.clone(), self.handlers.clone());
-        let context = TaskContext::new(config, peers, pacer, handler, calls, starter);
+        let context = TaskContext::new(config, peers, pacer, handler, calls, spawner);
         state.phase = Phase::Started { context: Arc::new(context), runtime: runtime.clone() };
         state.start_peers()?;
         for remote in self.peers.receivers().iter().filter(|it| !it.is_resting()) {

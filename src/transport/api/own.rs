@@ -20,10 +20,10 @@ use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 
 /// The size of the buffers for borrowed bytes. Anything larger gets an allocation of its own.
-const CHUNK_BYTES: usize = 256 << 10;
+const BUFFER_BYTES: usize = 256 << 10;
 
 /// The maximum number of such buffers that a thread keeps.
-const CHUNKS_MAX: usize = 16;
+const BUFFERS_MAX: usize = 16;
 
 thread_local! {
     static BUFFERS: RefCell<Buffers> = RefCell::default();
@@ -105,26 +105,27 @@ impl Buffers {
     }
 
     fn take_encoded(&mut self) -> Bytes {
-        if self.encoded.len() > CHUNK_BYTES || self.encoded.capacity() > 4 * CHUNK_BYTES {
+        if self.encoded.len() > BUFFER_BYTES || self.encoded.capacity() > 4 * BUFFER_BYTES {
             return std::mem::take(&mut self.encoded).into();
         }
         copy(&self.encoded, &mut self.copies)
     }
 }
 
-fn copy(bytes: &[u8], chunks: &mut VecDeque<BytesMut>) -> Bytes {
-    if bytes.len() > CHUNK_BYTES {
+fn copy(bytes: &[u8], buffers: &mut VecDeque<BytesMut>) -> Bytes {
+    if bytes.len() > BUFFER_BYTES {
         return Bytes::copy_from_slice(bytes);
     }
-    let mut chunk = chunks.pop_back_if(|last| last.try_reclaim(bytes.len())).unwrap_or_else(|| {
-        chunks.pop_front_if(|oldest| oldest.try_reclaim(CHUNK_BYTES)).unwrap_or_else(|| {
-            chunks.drain(..chunks.len().saturating_sub(CHUNKS_MAX - 1));
-            BytesMut::with_capacity(CHUNK_BYTES)
-        })
-    });
-    chunk.extend_from_slice(bytes);
-    let copy = chunk.split().freeze();
-    chunks.push_back(chunk);
+    let mut buffer =
+        buffers.pop_back_if(|last| last.try_reclaim(bytes.len())).unwrap_or_else(|| {
+            buffers.pop_front_if(|oldest| oldest.try_reclaim(BUFFER_BYTES)).unwrap_or_else(|| {
+                buffers.drain(..buffers.len().saturating_sub(BUFFERS_MAX - 1));
+                BytesMut::with_capacity(BUFFER_BYTES)
+            })
+        });
+    buffer.extend_from_slice(bytes);
+    let copy = buffer.split().freeze();
+    buffers.push_back(buffer);
     copy
 }
 

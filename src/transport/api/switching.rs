@@ -23,7 +23,7 @@ impl<M> Transport<M> {
     /// | raftwire, or a refused secret, certificate or cluster id | `Some(false)` |
     /// | another server, or one without TLS that stays silent or keeps closing connections | `Some(true)` |
     /// | a silent server, within 30 s after the peer's streams have fallen silent | `Some(false)`, because the peer is probably frozen |
-    /// | a closed port, and this transport has [a port of its own](Self::serve) | `Some(true)`, because an old node lacks that port |
+    /// | a closed port, and this transport has [a port of its own](Self::serve) | `Some(true)`, because an old member lacks that port |
     /// | any other failure | the same as before, and at first `Some(false)` |
     ///
     /// Returns `None` if the member is unknown, or until there is a first result. The transport keeps dialing a peer, but it dials a

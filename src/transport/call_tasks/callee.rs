@@ -4,9 +4,9 @@
 
 use crate::MemberId;
 use crate::transport::calls::duplex::Duplex;
-use crate::transport::calls::frame::{CLASSES, Head, KNOWS_SPARE, Status};
-use crate::transport::calls::handlers::{Handler, answer};
-use crate::transport::calls::inbox::{Inbox, NoFrame, Received, detach};
+use crate::transport::calls::frame::{CLASSES, FrameHead, KNOWS_SPARE, Status};
+use crate::transport::calls::handlers::{CallHandler, answer};
+use crate::transport::calls::inbox::{Inbox, NoFrame, ReceivedFrame, detach};
 use crate::transport::calls::outbox::Outbox;
 use crate::transport::calls::replies::OpenCalls;
 use crate::transport::calls::room::{Backlog, CALLS_MAX, Unwritten};
@@ -37,8 +37,8 @@ pub(crate) async fn serve_calls<M>(
 ) -> ConnectionError {
     static ACCEPTED: AtomicU64 = AtomicU64::new(0);
     let number = ACCEPTED.fetch_add(1, SeqCst);
-    let receipts = context.peers.find(from).map(|peer| peer.receipts.clone()).unwrap_or_default();
-    let mut duplex = Duplex::new(socket, received, &context.config, receipts);
+    let progress = context.peers.find(from).map(|peer| peer.progress.clone()).unwrap_or_default();
+    let mut duplex = Duplex::new(socket, received, &context.config, progress);
     let mut callee = Callee {
         context,
         from,
@@ -99,7 +99,7 @@ impl<M> Callee<'_, M> {
             let (id, answer) = ended.map_err(|_| ConnectionError::Panicked)?;
             match answer.filter(|_| matches!(self.running.get(&id), Some(Some(_)))) {
                 Some((status, body, unwritten)) => {
-                    self.outbox.push(id, Head::Answer(status), body, Some(unwritten));
+                    self.outbox.push(id, FrameHead::Answer(status), body, Some(unwritten));
                 }
                 None => self.outbox.cancel(id),
             }
@@ -110,7 +110,7 @@ impl<M> Callee<'_, M> {
 
     fn collect_ordered(&mut self, cx: &Context<'_>) {
         self.ordered.take_ready(cx.waker(), |(id, status, body, unwritten)| {
-            self.outbox.push(id, Head::Answer(status), body, Some(unwritten));
+            self.outbox.push(id, FrameHead::Answer(status), body, Some(unwritten));
         });
     }
 
@@ -121,13 +121,13 @@ impl<M> Callee<'_, M> {
             return Err(NoFrame::Invalid("the caller does not read its answers"));
         }
         match self.inbox.decode(input, |bytes| room.windows.try_take(bytes))? {
-            Received::Nothing => {}
-            Received::Whole { id, head: Head::Request { group, name }, body } => {
+            ReceivedFrame::Nothing => {}
+            ReceivedFrame::Whole { id, head: FrameHead::Request { group, name }, body } => {
                 if self.running.contains_key(&id) || self.ordered.contains(id) {
                     return Err(NoFrame::Invalid("two calls have the same id"));
                 }
                 let mut refuse = |status| {
-                    self.outbox.push(id, Head::Answer(status), Bytes::new(), None);
+                    self.outbox.push(id, FrameHead::Answer(status), Bytes::new(), None);
                     Ok(())
                 };
                 let Some(handler) = self.context.call_handlers.find(&name) else {
@@ -138,8 +138,8 @@ impl<M> Callee<'_, M> {
                 };
                 self.has_request = true;
                 let handler = match handler {
-                    Handler::Task(handler) => handler,
-                    Handler::Ordered(handler) => {
+                    CallHandler::Task(handler) => handler,
+                    CallHandler::Ordered(handler) => {
                         // The caller has left a silent connection, and its later calls may have overtaken this one.
                         let newest =
                             peer.map(|it| it.newest_ordered.fetch_max(self.number, SeqCst));
@@ -160,8 +160,10 @@ impl<M> Callee<'_, M> {
                     (id, answering.await)
                 });
             }
-            Received::Whole { .. } => return Err(NoFrame::Invalid("the caller sent an answer")),
-            Received::Cancel { id, was_partial } => {
+            ReceivedFrame::Whole { .. } => {
+                return Err(NoFrame::Invalid("the caller sent an answer"));
+            }
+            ReceivedFrame::Cancel { id, was_partial } => {
                 if let Some(cancel) = self.running.get_mut(&id) {
                     *cancel = None;
                 } else if was_partial

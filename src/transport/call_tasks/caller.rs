@@ -5,8 +5,8 @@
 use crate::transport::calls::duplex::Duplex;
 use crate::transport::calls::frame::class_of;
 use crate::transport::calls::handlers::ERROR_BYTES_MAX;
-use crate::transport::calls::inbox::{Inbox, Received};
-use crate::transport::calls::link::Link;
+use crate::transport::calls::inbox::{Inbox, ReceivedFrame};
+use crate::transport::calls::link::CallLink;
 use crate::transport::context::TaskContext;
 use crate::transport::net::client::HttpClient;
 use crate::transport::peer::Peer;
@@ -23,17 +23,17 @@ use tokio::time::Instant;
 
 /// The task yields after it has read this many answers.
 ///
-/// The woken callers can then send their next calls, so that both nodes work at the same time.
-/// Without a limit, each node is idle while the other works. A limit of 32 was slower, because it needs more system calls.
+/// The woken callers can then send their next calls, so that both members work at the same time.
+/// Without a limit, each member is idle while the other works. A limit of 32 was slower, because it needs more system calls.
 const ANSWERS_PER_POLL: usize = 64;
 
 /// Carries the calls of a link. Dropping this ends the link, because the task may be aborted at any time.
-pub(crate) struct LinkTask {
-    pub(crate) link: Arc<Link>,
+pub(crate) struct CallerTask {
+    pub(crate) link: Arc<CallLink>,
     pub(crate) peer: Arc<Peer>,
 }
 
-impl LinkTask {
+impl CallerTask {
     pub(crate) async fn run<M: 'static>(
         self,
         context: Arc<TaskContext<M>>,
@@ -61,12 +61,12 @@ impl LinkTask {
             }
             why
         };
-        let occupant = peer.contact().process();
+        let process = peer.contact().process();
         let interrupted = |peer: &Peer| match () {
             () if peer.is_cut() => Some(ConnectionError::Cut),
             () if peer.is_closed() => Some(ConnectionError::Stopped),
             // The dial may hang at the address of a replaced process. End it, so that the waiting calls dial again.
-            () => (link.is_dialing() && peer.contact().is_superseded(occupant))
+            () => (link.is_dialing() && peer.contact().is_superseded(process))
                 .then_some(ConnectionError::Moved),
         };
         link.end(peer.unless(interrupted, carrying).await.unwrap_or_else(Into::into));
@@ -96,7 +96,7 @@ impl LinkTask {
         }
         peer.contact().succeeded(Reporter::Calls);
         link.open(bytes_max);
-        let mut duplex = Duplex::new(client.socket, client.received, config, peer.receipts.clone());
+        let mut duplex = Duplex::new(client.socket, client.received, config, peer.progress.clone());
         let mut inbox = Inbox::new(bytes_max.max(ERROR_BYTES_MAX));
         // The length of an incomplete frame, which each poll sees again.
         let mut known_bytes = 0;
@@ -115,7 +115,7 @@ impl LinkTask {
                     Some(())
                 })?;
                 known_bytes = 0;
-                if let Received::Whole { .. } = received {
+                if let ReceivedFrame::Whole { .. } = received {
                     peer.calls.answered.fetch_add(1, Ordering::Relaxed);
                 }
                 link.receive(received)
@@ -139,7 +139,7 @@ impl LinkTask {
     }
 }
 
-impl Drop for LinkTask {
+impl Drop for CallerTask {
     fn drop(&mut self) {
         self.link.end(CallErrorKind::Stopped);
     }

@@ -5,7 +5,7 @@
 use super::frame::HEARTBEAT;
 use super::inbox::NoFrame;
 use crate::transport::net::progress::ProgressTimeout;
-use crate::transport::net::receipts::{Flow, Receipts, Watch};
+use crate::transport::net::progress_reports::{Flow, PeerProgress, ProgressWatch};
 use crate::transport::net::socket::limit_unsent;
 use crate::transport::{BoxSocket, ConnectionError, TransportConfig};
 use bytes::{Buf, BytesMut};
@@ -31,8 +31,8 @@ pub(crate) struct Duplex {
     heartbeats: Interval,
     read_timeout: ProgressTimeout,
     write_timeout: ProgressTimeout,
-    receipts: Arc<Receipts>,
-    watch: Watch,
+    progress: Arc<PeerProgress>,
+    watch: ProgressWatch,
 }
 
 impl Duplex {
@@ -41,7 +41,7 @@ impl Duplex {
         socket: BoxSocket,
         received: BytesMut,
         config: &TransportConfig,
-        receipts: Arc<Receipts>,
+        progress: Arc<PeerProgress>,
     ) -> Self {
         // Otherwise a small call would wait behind megabytes in the socket.
         config.socket.unsent_bytes.inspect(|bytes| limit_unsent(&socket, *bytes));
@@ -57,8 +57,8 @@ impl Duplex {
             heartbeats,
             read_timeout: ProgressTimeout::new(config.timeouts.read),
             write_timeout: ProgressTimeout::new(config.timeouts.write),
-            watch: Watch::new(Flow::Calls),
-            receipts,
+            watch: ProgressWatch::new(Flow::Calls),
+            progress,
         }
     }
 
@@ -91,7 +91,7 @@ impl Duplex {
                 Poll::Ready(Ok(0)) => return Err(ConnectionError::Closed),
                 Poll::Ready(Ok(bytes)) => {
                     self.read_timeout.progress();
-                    self.receipts.read(Flow::Calls, bytes);
+                    self.progress.read(Flow::Calls, bytes);
                 }
                 Poll::Ready(Err(error)) => return Err(ConnectionError::Io(error)),
                 Poll::Pending => break,
@@ -109,7 +109,7 @@ impl Duplex {
         cx: &mut Context<'_>,
         encode: impl FnMut(&mut Vec<u8>),
     ) -> Result<(), ConnectionError> {
-        self.watch.check(&self.receipts, &self.socket, &mut self.write_timeout);
+        self.watch.check(&self.progress, &self.socket, &mut self.write_timeout);
         if self.poll_write(cx, encode).map_err(ConnectionError::Io)?.is_ready() {
             // At each check, the callee also looks whether its caller is cut off or removed.
             self.write_timeout.excuse(cx);

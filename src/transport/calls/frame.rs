@@ -57,7 +57,7 @@ pub(crate) fn class_of(bytes: usize) -> usize {
 
 /// The fields of a request or an answer, without its body.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Head {
+pub(crate) enum FrameHead {
     Request { group: GroupId, name: Arc<str> },
     Answer(Status),
 }
@@ -83,7 +83,7 @@ impl Status {
         [Self::Answered, Self::Failed, Self::TooLarge, Self::NoHandler, Self::Busy];
 }
 
-impl Head {
+impl FrameHead {
     /// Writes the frame up to its piece.
     #[expect(
         clippy::cast_possible_truncation,
@@ -112,16 +112,16 @@ mod tests {
 
     #[test]
     fn writes_the_layout_of_the_module_documentation() {
-        let request = Head::Request { group: GroupId(9), name: "put".into() };
+        let request = FrameHead::Request { group: GroupId(9), name: "put".into() };
         let (mut outbox, mut out) = (Outbox::default(), Vec::new());
         outbox.push(7, request, "hi".into(), ());
-        outbox.push(7, Head::Answer(Status::Failed), "no".into(), ());
+        outbox.push(7, FrameHead::Answer(Status::Failed), "no".into(), ());
         outbox.cancel(6);
         outbox.encode(&mut out, drop);
 
         // The example omits the first frame of the long body.
         let first_frame = out.len()..out.len() + 14 + PIECE_BYTES;
-        outbox.push(8, Head::Answer(Status::Answered), vec![0xab; PIECE_BYTES + 1].into(), ());
+        outbox.push(8, FrameHead::Answer(Status::Answered), vec![0xab; PIECE_BYTES + 1].into(), ());
         outbox.encode(&mut out, drop);
         out.drain(first_frame);
         assert_eq!(out, hex_example(include_str!("frame.rs")));

@@ -39,30 +39,30 @@ type Answering = Pin<Box<dyn Future<Output = Result<Bytes, Box<dyn Error + Send 
 pub(crate) type TaskHandler = Arc<dyn Fn(Call) -> Answering + Send + Sync>;
 
 #[derive(Clone)]
-pub(crate) enum Handler {
+pub(crate) enum CallHandler {
     Task(TaskHandler),
     /// Runs in the task of the connection, and answers through the [`Call`].
     Ordered(Arc<dyn Fn(Call) + Send + Sync>),
 }
 
 /// The handlers of a transport. `None` once it has stopped.
-pub(crate) struct Handlers(RwLock<Option<BTreeMap<Box<str>, Handler>>>);
+pub(crate) struct CallHandlers(RwLock<Option<BTreeMap<Box<str>, CallHandler>>>);
 
-impl Default for Handlers {
+impl Default for CallHandlers {
     fn default() -> Self {
         Self(RwLock::new(Some(BTreeMap::new())))
     }
 }
 
-impl Handlers {
-    pub(crate) fn set(&self, name: &str, handler: &Handler) {
+impl CallHandlers {
+    pub(crate) fn set(&self, name: &str, handler: &CallHandler) {
         let mut handlers = self.0.write().unwrap_or_else(PoisonError::into_inner);
         let replaced = handlers.as_mut().and_then(|all| all.insert(name.into(), handler.clone()));
         // Dropping a handler runs the embedder's code, which may use the transport.
         drop((handlers, replaced));
     }
 
-    pub(crate) fn find(&self, name: &str) -> Option<Handler> {
+    pub(crate) fn find(&self, name: &str) -> Option<CallHandler> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).as_ref()?.get(name).cloned()
     }
 

@@ -3,8 +3,8 @@
 //! `frame.rs` draws the frames, and `room.rs` decides whether a body gets memory.
 
 use super::frame::{
-    ANSWER, CANCEL, CLASSES, HEARTBEAT, Head, LANES, PIECE, PIECE_BYTES, REQUEST, SPARE, Status,
-    class_of, lane_of,
+    ANSWER, CANCEL, CLASSES, FrameHead, HEARTBEAT, LANES, PIECE, PIECE_BYTES, REQUEST, SPARE,
+    Status, class_of, lane_of,
 };
 use crate::GroupId;
 use crate::buf::Reader;
@@ -30,7 +30,7 @@ pub(crate) struct Inbox<T> {
 #[derive(Debug)]
 struct Partial<T> {
     id: u64,
-    head: Head,
+    head: FrameHead,
     left: usize,
     /// `None` if the pieces are discarded.
     body: Option<(Vec<u8>, T)>,
@@ -38,11 +38,11 @@ struct Partial<T> {
 
 /// The meaning of a frame.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Received<T> {
+pub(crate) enum ReceivedFrame<T> {
     /// A link heartbeat, or a piece that is not the last.
     Nothing,
     /// A whole request or answer. The body is missing if it was not admitted.
-    Whole { id: u64, head: Head, body: Option<(Bytes, T)> },
+    Whole { id: u64, head: FrameHead, body: Option<(Bytes, T)> },
     /// `was_partial` says that the body had begun to arrive, and is now discarded.
     Cancel { id: u64, was_partial: bool },
 }
@@ -66,10 +66,10 @@ impl<T> Inbox<T> {
         &mut self,
         input: &mut &[u8],
         admit: impl FnOnce(usize) -> Option<T>,
-    ) -> Result<Received<T>, NoFrame> {
+    ) -> Result<ReceivedFrame<T>, NoFrame> {
         let mut rest = Reader::new(input);
         let received = match rest.u8().ok_or(Incomplete)? {
-            HEARTBEAT => Received::Nothing,
+            HEARTBEAT => ReceivedFrame::Nothing,
             kind @ (REQUEST | ANSWER) => self.begin(kind, false, &mut rest, admit)?,
             SPARE => match rest.u8().ok_or(Incomplete)? {
                 kind @ (REQUEST | ANSWER) => self.begin(kind, true, &mut rest, admit)?,
@@ -87,7 +87,7 @@ impl<T> Inbox<T> {
                 let id = rest.u64().ok_or(Incomplete)?;
                 let mut lanes = self.lanes.iter_mut();
                 let was_partial = lanes.any(|lane| lane.take_if(|it| it.id == id).is_some());
-                Received::Cancel { id, was_partial }
+                ReceivedFrame::Cancel { id, was_partial }
             }
             _ => return Err(NoFrame::Invalid("a frame has an unknown type")),
         };
@@ -101,7 +101,7 @@ impl<T> Inbox<T> {
         is_spare: bool,
         rest: &mut Reader<'_>,
         admit: impl FnOnce(usize) -> Option<T>,
-    ) -> Result<Received<T>, NoFrame> {
+    ) -> Result<ReceivedFrame<T>, NoFrame> {
         let id = rest.u64().ok_or(Incomplete)?;
         let left = u32::from_be_bytes(rest.array().ok_or(Incomplete)?);
         let left = usize::try_from(left).ok().filter(|it| *it <= self.bytes_max);
@@ -114,10 +114,10 @@ impl<T> Inbox<T> {
             if *self.name != *name {
                 self.name = name.into();
             }
-            Head::Request { group, name: self.name.clone() }
+            FrameHead::Request { group, name: self.name.clone() }
         } else {
             let status = Status::ALL.get(usize::from(rest.u8().ok_or(Incomplete)?));
-            Head::Answer(*status.ok_or(NoFrame::Invalid("an answer has an unknown status"))?)
+            FrameHead::Answer(*status.ok_or(NoFrame::Invalid("an answer has an unknown status"))?)
         };
         let lane = if is_spare { LANES + class_of(left) } else { lane_of(left) };
         let Some(lane @ None) = self.lanes.get_mut(lane) else {
@@ -133,7 +133,7 @@ impl<T> Inbox<T> {
                 self.block.extend_from_slice(piece);
                 (self.block.split().freeze(), held)
             });
-            return Ok(Received::Whole { id, head, body });
+            return Ok(ReceivedFrame::Whole { id, head, body });
         }
         *lane = Some(Partial { id, head, left, body: admit(left).map(|held| (Vec::new(), held)) });
         Ok(add(lane, piece))
@@ -150,7 +150,7 @@ fn take<'a>(rest: &mut Reader<'a>, bytes: usize) -> Result<&'a [u8], NoFrame> {
 }
 
 /// Adds a piece to the body in `lane`.
-fn add<T>(lane: &mut Option<Partial<T>>, piece: &[u8]) -> Received<T> {
+fn add<T>(lane: &mut Option<Partial<T>>, piece: &[u8]) -> ReceivedFrame<T> {
     if let Some(Partial { left, body, .. }) = lane {
         if let Some((body, _)) = body {
             // The memory doubles as the bytes arrive, and ends at the exact length.
@@ -163,8 +163,8 @@ fn add<T>(lane: &mut Option<Partial<T>>, piece: &[u8]) -> Received<T> {
     }
     match lane.take_if(|partial| partial.left == 0) {
         Some(Partial { id, head, body, .. }) => {
-            Received::Whole { id, head, body: body.map(|(body, held)| (body.into(), held)) }
+            ReceivedFrame::Whole { id, head, body: body.map(|(body, held)| (body.into(), held)) }
         }
-        None => Received::Nothing,
+        None => ReceivedFrame::Nothing,
     }
 }

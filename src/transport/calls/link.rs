@@ -5,9 +5,9 @@
 //! The *ordered* calls of a group arrive in the order in which they began. They wait in a [`Sequence`] for the connection, for
 //! room, and for the last piece of an earlier one. They have no future, so a [`Sink`] takes their results.
 
-use super::frame::{Head, KNOWS_SPARE, Status, class_of};
+use super::frame::{FrameHead, KNOWS_SPARE, Status, class_of};
 use super::handlers::outcome;
-use super::inbox::{NoFrame, Received, detach};
+use super::inbox::{NoFrame, ReceivedFrame, detach};
 use super::outbox::{BATCH_BYTES, Outbox};
 use super::room::Windows;
 use crate::GroupId;
@@ -33,20 +33,20 @@ pub(crate) const ORDERED: u64 = 1 << 63;
 /// Takes the token and the result of an ordered call. An error comes with whether the handler may have run.
 pub(crate) type Sink = Arc<dyn Fn(u64, Result<Bytes, (CallErrorKind, bool)>) + Send + Sync>;
 
-pub(crate) struct Link {
+pub(crate) struct CallLink {
     /// The limit of both members, and the callee's room. Set once the connection is open.
     opened: OnceLock<(usize, Windows)>,
     /// Has no permits. It is closed once the connection has opened or failed.
     dialing: Semaphore,
     /// Why and when the connection ended.
     ended: OnceLock<(CallErrorKind, Instant)>,
-    state: Mutex<State>,
+    state: Mutex<LinkState>,
 }
 
 #[derive(Default)]
-struct State {
+struct LinkState {
     outbox: Outbox<()>,
-    calls: FxHashMap<u64, Open>,
+    calls: FxHashMap<u64, OpenCall>,
     sequences: BTreeMap<GroupId, Sequence>,
     last_id: u64,
     /// The name of the last ordered call, which the next one usually has too.
@@ -63,7 +63,7 @@ struct State {
 }
 
 /// A call that is queued, or that the callee has not ended. A canceled call keeps its room until then.
-struct Open {
+struct OpenCall {
     caller: Caller,
     class: usize,
     /// The last piece of the request was encoded, so the handler may run.
@@ -86,7 +86,7 @@ pub(crate) struct Ordered {
 /// The ordered calls of a group that are not sent.
 #[derive(Default)]
 struct Sequence {
-    waiting: VecDeque<(u64, Head, Bytes, Ordered)>,
+    waiting: VecDeque<(u64, FrameHead, Bytes, Ordered)>,
     /// How many of the calls are in the outbox.
     ///
     /// The outbox keeps the order only of requests up to 16 KiB. So a longer request must be the only call there.
@@ -94,20 +94,20 @@ struct Sequence {
     is_long: bool,
 }
 
-impl Link {
+impl CallLink {
     pub(crate) fn new() -> Self {
         let (opened, ended) = (OnceLock::new(), OnceLock::new());
         Self { opened, dialing: Semaphore::new(0), ended, state: Mutex::default() }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, LinkState> {
         lock(&self.state)
     }
 
     /// Makes a call. `may_have_run` is set when this future ends or is dropped.
     pub(crate) async fn call(
         &self,
-        head: Head,
+        head: FrameHead,
         request: Bytes,
         may_have_run: &mut bool,
     ) -> Result<Bytes, CallErrorKind> {
@@ -127,7 +127,7 @@ impl Link {
 
     fn queue(
         &self,
-        head: Head,
+        head: FrameHead,
         request: Bytes,
         room: OwnedSemaphorePermit,
     ) -> Option<(u64, oneshot::Receiver<(Status, Bytes)>)> {
@@ -139,7 +139,7 @@ impl Link {
         state.last_id += 1;
         let id = state.last_id;
         let (caller, class) = (Caller::Future(answer), class_of(request.len()));
-        state.calls.insert(id, Open { caller, class, is_sent: false, _room: room });
+        state.calls.insert(id, OpenCall { caller, class, is_sent: false, _room: room });
         state.outbox.push(id, head, request, ());
         wake_writer(state);
         Some((id, answered))
@@ -160,7 +160,7 @@ impl Link {
         if *state.name != *name {
             state.name = name.into();
         }
-        let head = Head::Request { group: caller.group, name: state.name.clone() };
+        let head = FrameHead::Request { group: caller.group, name: state.name.clone() };
         let sequence = state.sequences.entry(caller.group).or_default();
         sequence.waiting.push_back((id, head, request, caller));
         // A runtime with several threads runs a woken task next. Under load, each call would get a write of its own.
@@ -281,21 +281,25 @@ impl Link {
     }
 
     /// Ends the call that a frame of the callee answers.
-    pub(crate) fn receive(&self, received: Received<()>) -> Result<(), NoFrame> {
+    pub(crate) fn receive(&self, received: ReceivedFrame<()>) -> Result<(), NoFrame> {
         let (id, answer) = match received {
-            Received::Nothing => return Ok(()),
-            Received::Whole { id, head: Head::Answer(status), body: Some((body, ())) } => {
-                (id, Some((status, body)))
+            ReceivedFrame::Nothing => return Ok(()),
+            ReceivedFrame::Whole {
+                id,
+                head: FrameHead::Answer(status),
+                body: Some((body, ())),
+            } => (id, Some((status, body))),
+            ReceivedFrame::Whole { .. } => {
+                return Err(NoFrame::Invalid("the callee sent a request"));
             }
-            Received::Whole { .. } => return Err(NoFrame::Invalid("the callee sent a request")),
-            Received::Cancel { id, .. } => (id, None),
+            ReceivedFrame::Cancel { id, .. } => (id, None),
         };
         let mut state = self.state();
         if id == KNOWS_SPARE && answer.is_none() && state.has_offered_spare_lanes {
             state.outbox.has_spare_lanes = true;
             return Ok(());
         }
-        let is_expected = |call: &Open| match answer {
+        let is_expected = |call: &OpenCall| match answer {
             Some(_) => call.is_sent,
             None => matches!(call.caller, Caller::Gone),
         };
@@ -345,13 +349,13 @@ impl Link {
     }
 }
 
-impl fmt::Debug for Link {
+impl fmt::Debug for CallLink {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Link").field("ended", &self.ended).finish_non_exhaustive()
+        f.debug_struct("CallLink").field("ended", &self.ended).finish_non_exhaustive()
     }
 }
 
-impl State {
+impl LinkState {
     fn is_idle(&self) -> bool {
         self.calls.is_empty() && self.sequences.values().all(Sequence::is_empty)
     }
@@ -375,7 +379,7 @@ impl State {
                 let Some(Some(room)) = room else { break };
                 let Some((id, head, request, caller)) = sequence.waiting.pop_front() else { break };
                 let caller = Caller::Ordered(caller);
-                self.calls.insert(id, Open { caller, class, is_sent: false, _room: room });
+                self.calls.insert(id, OpenCall { caller, class, is_sent: false, _room: room });
                 self.outbox.push(id, head, request, ());
                 (sequence.queued, sequence.is_long) = (sequence.queued + 1, class > 0);
             }
@@ -421,7 +425,7 @@ pub(crate) fn check_length(request: &Bytes, bytes_max: usize) -> Result<(), Call
     }
 }
 
-fn wake_writer(mut state: MutexGuard<'_, State>) {
+fn wake_writer(mut state: MutexGuard<'_, LinkState>) {
     let writer = state.writer.take();
     drop(state);
     writer.into_iter().for_each(Waker::wake);
@@ -429,7 +433,7 @@ fn wake_writer(mut state: MutexGuard<'_, State>) {
 
 /// A caller that waits for its answer. Dropping this cancels the call.
 struct Waiting<'a> {
-    link: &'a Link,
+    link: &'a CallLink,
     id: u64,
     class: usize,
     may_have_run: &'a mut bool,

@@ -1,7 +1,7 @@
 //! Calls between members: a request and its answer. `docs/wire.md` describes the frames.
 //!
 //! ```text
-//! Transport::call ──▶ Link ──▶ caller ══ the connection that the caller dials ══▶ callee ──▶ a task for each handler
+//! Transport::call ──▶ CallLink ──▶ caller ══ the connection that the caller dials ══▶ callee ──▶ a task for each handler
 //!                              Outbox ─────────────── requests ─────────────────▶ Inbox
 //!                              Inbox  ◀────────────── answers ─────────────────── Outbox
 //! ```
@@ -23,10 +23,10 @@ pub(crate) mod replies;
 pub(crate) mod room;
 
 pub use handlers::Call;
-pub(crate) use handlers::Handlers;
+pub(crate) use handlers::CallHandlers;
 pub(crate) use room::Room;
 
-use link::Link;
+use link::CallLink;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::Semaphore;
@@ -38,9 +38,9 @@ const PROTECTED_MAX: usize = 2;
 #[derive(Debug)]
 pub(crate) struct PeerCalls {
     /// The last connection that this member has dialed for calls.
-    pub(crate) link: Mutex<Option<Arc<Link>>>,
+    pub(crate) link: Mutex<Option<Arc<CallLink>>>,
     /// All connections that this member has dialed for calls, and that may still have some.
-    pub(crate) links: Mutex<Vec<Weak<Link>>>,
+    pub(crate) links: Mutex<Vec<Weak<CallLink>>>,
     /// The id of the last ordered call to the peer.
     pub(crate) last_ordered: AtomicU64,
     /// The number of the peer's newest connection that has carried an ordered call.

@@ -2,7 +2,9 @@
 //!
 //! `frame.rs` draws the frames, and `duplex.rs` writes them to the socket.
 
-use super::frame::{CANCEL, CLASSES, Head, LANES, PIECE, PIECE_BYTES, SPARE, class_of, lane_of};
+use super::frame::{
+    CANCEL, CLASSES, FrameHead, LANES, PIECE, PIECE_BYTES, SPARE, class_of, lane_of,
+};
 use bytes::{Buf, BufMut, Bytes};
 use std::collections::VecDeque;
 
@@ -24,7 +26,7 @@ pub(crate) struct Outbox<T> {
 struct Queued<T> {
     id: u64,
     /// `None` once the first frame is encoded.
-    head: Option<Head>,
+    head: Option<FrameHead>,
     lane: usize,
     rest: Bytes,
     _held: T,
@@ -38,7 +40,7 @@ impl<T> Default for Outbox<T> {
 }
 
 impl<T> Outbox<T> {
-    pub(crate) fn push(&mut self, id: u64, head: Head, body: Bytes, held: T) {
+    pub(crate) fn push(&mut self, id: u64, head: FrameHead, body: Bytes, held: T) {
         let (class, lane) = (class_of(body.len()), lane_of(body.len()));
         self.classes[class].push_back(Queued {
             id,

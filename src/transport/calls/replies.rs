@@ -24,11 +24,11 @@ pub(crate) struct Replies {
     bytes_max: usize,
     /// One backlog for each class of lengths, so that no answer waits for much longer answers.
     backlogs: [Arc<Backlog>; CLASSES],
-    state: Mutex<State>,
+    state: Mutex<RepliesState>,
 }
 
 #[derive(Default)]
-struct State {
+struct RepliesState {
     /// The calls that are neither answered nor canceled, with their room.
     open: FxHashMap<u64, Option<OwnedSemaphorePermit>>,
     ready: Vec<Ready>,
@@ -85,7 +85,7 @@ impl Replies {
         &self.backlogs[class_of(bytes)]
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, RepliesState> {
         lock(&self.state)
     }
 }

@@ -12,13 +12,13 @@ pub(crate) mod slots;
 
 use crate::buf::Pool;
 use crate::error::Fault;
-use crate::transport::calls::{Handlers, Room};
+use crate::transport::calls::{CallHandlers, Room};
 use crate::transport::peer::Peer;
 use crate::transport::peer::contact::Reporter;
 use crate::transport::peer::peers::Peers;
 use crate::transport::protocol::identity::Identity;
 use crate::transport::report::drops::DropReason;
-use crate::transport::report::event::{Facts, Loudness};
+use crate::transport::report::event::{LogDetails, Loudness};
 use crate::transport::report::stats::StreamCounters;
 use crate::transport::send::SendQueue;
 use crate::transport::{
@@ -37,7 +37,7 @@ use tokio::time::Instant;
 type Start<T> = Box<dyn Fn(T) + Send + Sync>;
 
 /// Starts tasks of the transport, unless it has stopped.
-pub(crate) struct Starter {
+pub(crate) struct Spawner {
     pub(crate) task: Start<Pin<Box<dyn Future<Output = ()> + Send>>>,
     /// Starts the writers of a remote.
     pub(crate) writers: Start<Arc<Peer>>,
@@ -51,7 +51,7 @@ pub(crate) struct TaskContext<M> {
     pub(crate) slots: Arc<ConnectionSlots>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) handler: Arc<dyn MessageHandler<M>>,
-    pub(crate) call_handlers: Arc<Handlers>,
+    pub(crate) call_handlers: Arc<CallHandlers>,
     /// The memory for calls from members that are not peers.
     pub(crate) unknown_callers: Room,
     /// The memory for messages from unknown addresses.
@@ -67,7 +67,7 @@ pub(crate) struct TaskContext<M> {
     pub(crate) pacer: Arc<Pacer>,
     /// How many snapshots this member has begun to send.
     pub(crate) snapshots_begun: AtomicU64,
-    pub(crate) starter: Starter,
+    pub(crate) spawner: Spawner,
     /// The time for TLS handshakes with unknown addresses.
     #[cfg(feature = "tls-no-provider")]
     pub(crate) strangers_share: cpu_share::CpuShare,
@@ -94,8 +94,8 @@ impl<M: 'static> TaskContext<M> {
         peers: Arc<Peers>,
         pacer: Arc<Pacer>,
         handler: Arc<dyn MessageHandler<M>>,
-        call_handlers: Arc<Handlers>,
-        starter: Starter,
+        call_handlers: Arc<CallHandlers>,
+        spawner: Spawner,
     ) -> Self {
         let dial = config.dial.clone().unwrap_or_else(|| {
             let dial = TcpDial::new(config.socket, config.timeouts.connect);
@@ -121,7 +121,7 @@ impl<M: 'static> TaskContext<M> {
             parted_snapshots: PartedSnapshots::default(),
             pacer,
             snapshots_begun: AtomicU64::new(0),
-            starter,
+            spawner,
             #[cfg(feature = "tracing")]
             log: crate::transport::report::log::EventLog::new(config.names.clone()),
             config,
@@ -153,13 +153,13 @@ impl<M: 'static> TaskContext<M> {
 
     /// Logs an event and reports it to the handler. A panic there does not end the calling task.
     pub(crate) fn emit(&self, event: &Event<'_>) {
-        self.emit_with(event, Facts::default());
+        self.emit_with(event, LogDetails::default());
     }
 
-    /// Passes an event to the handler, and logs it together with `facts`, such as the dialed address.
+    /// Passes an event to the handler, and logs it together with `details`, such as the dialed address.
     #[inline]
-    pub(crate) fn emit_with(&self, event: &Event<'_>, facts: Facts<'_>) {
-        self.log(event, Loudness::Warning, facts);
+    pub(crate) fn emit_with(&self, event: &Event<'_>, details: LogDetails<'_>) {
+        self.log(event, Loudness::Warning, details);
         self.tell(event);
     }
 
@@ -186,7 +186,7 @@ impl<M: 'static> TaskContext<M> {
         // A failure is expected while the peer starts. If it lasts longer, it still gets a warning.
         if report.is_new || report.loudness == Loudness::Warning {
             let (address, difference) = (url.map(|it| it as _), difference.as_deref());
-            self.log(event, report.loudness, Facts { address, difference, sender: None });
+            self.log(event, report.loudness, LogDetails { address, difference, sender: None });
         }
         if report.is_new {
             self.tell(event);
@@ -195,7 +195,7 @@ impl<M: 'static> TaskContext<M> {
 
     /// With an adapter, warns once if calls to a member fail because of a setting, such as a wrong secret.
     ///
-    /// Usually a failed stream logs that cause. But a node that is still joining has no streams.
+    /// Usually a failed stream logs that cause. But a member that is still joining has no streams.
     pub(crate) fn report_refused_calls(&self, peer: &Peer, url: &PeerUrl, error: &ConnectionError) {
         let is_wanted = self.config.names.are_own() && error.fault() == Some(Fault::Settings);
         let report = || peer.contact().report(Reporter::Calls, Some(url), error, Instant::now());
@@ -213,10 +213,10 @@ impl<M: 'static> TaskContext<M> {
 
     #[inline]
     #[cfg_attr(not(feature = "tracing"), expect(unused_variables, reason = "there is no log"))]
-    fn log(&self, event: &Event<'_>, loudness: Loudness, facts: Facts<'_>) {
+    fn log(&self, event: &Event<'_>, loudness: Loudness, details: LogDetails<'_>) {
         #[cfg(feature = "tracing")]
         if !event.is_traffic() {
-            self.log.log(event, loudness, facts);
+            self.log.log(event, loudness, details);
         }
     }
 

@@ -18,14 +18,14 @@ const FINISHED_MAX: usize = 64;
 
 /// The sender, its number for the snapshot, and whether it has the address of a peer. So a stranger cannot touch the
 /// snapshot of a peer.
-pub(crate) type Key = (Option<MemberId>, u64, bool);
+pub(crate) type SnapshotKey = (Option<MemberId>, u64, bool);
 
 /// The snapshots that arrive in parts.
 #[derive(Default)]
-pub(crate) struct PartedSnapshots(Mutex<BTreeMap<Key, Arc<Parted>>>);
+pub(crate) struct PartedSnapshots(Mutex<BTreeMap<SnapshotKey, Arc<Parted>>>);
 
 pub(crate) struct Parted {
-    pub(crate) input: tokio::sync::Mutex<Input>,
+    pub(crate) input: tokio::sync::Mutex<ArrivedParts>,
     /// Whether the sender knows [`BUSY`].
     pub(crate) waits: bool,
     /// Whether the end has arrived. Each request marks this as changed.
@@ -35,7 +35,7 @@ pub(crate) struct Parted {
 }
 
 /// What has arrived of a snapshot.
-pub(crate) struct Input {
+pub(crate) struct ArrivedParts {
     pub(crate) bytes: u64,
     pub(crate) checksum: u32,
     /// Takes the parts, and then an empty one for the end. If it is dropped earlier, the snapshot fails.
@@ -43,7 +43,7 @@ pub(crate) struct Input {
 }
 
 impl PartedSnapshots {
-    pub(crate) fn all(&self) -> MutexGuard<'_, BTreeMap<Key, Arc<Parted>>> {
+    pub(crate) fn all(&self) -> MutexGuard<'_, BTreeMap<SnapshotKey, Arc<Parted>>> {
         lock(&self.0)
     }
 
@@ -53,7 +53,7 @@ impl PartedSnapshots {
     }
 
     /// Adds a snapshot. It replaces one that the sender has begun before it restarted.
-    pub(crate) fn insert(&self, key: Key, parted: Parted) {
+    pub(crate) fn insert(&self, key: SnapshotKey, parted: Parted) {
         let mut all = self.all();
         let is_open = |parted: &Arc<Parted>| parted.outcome.borrow().is_none();
         if all.values().filter(|parted| !is_open(parted)).count() >= FINISHED_MAX {

@@ -33,7 +33,7 @@ impl<M: 'static> TaskContext<M> {
         if let Some(urls) = urls.filter(|_| self.identity.has_dialect_of(headers)) {
             self.peers.learn_remote(from, &urls, has_message, &self.config);
             // The handler may answer the request before any other task runs.
-            self.peers.receiver(from).into_iter().for_each(&self.starter.writers);
+            self.peers.receiver(from).into_iter().for_each(&self.spawner.writers);
         }
     }
 
@@ -44,15 +44,15 @@ impl<M: 'static> TaskContext<M> {
         let process = Process::of(headers);
         peer.contact().asked(process, Instant::now());
         let is_superseded = peer.contact().is_superseded(process);
-        // During a switch, accept the replaced process too. Nodes on the old network get its vote requests anyway.
-        // If only those nodes raised their term, they would ignore the leader.
+        // During a switch, accept the replaced process too. Members on the old network get its vote requests anyway.
+        // If only those members raised their term, they would ignore the leader.
         !is_superseded
             || self.peers.receivers().iter().any(|it| it.contact().is_old() == Some(true))
     }
 
-    /// Whether a node reads a stream from this address. It need not be a peer: a learner also probes its former leaders.
-    pub(crate) fn has_node_at(&self, address: IpAddr) -> bool {
-        let reads = |node: &Arc<Peer>| node.contact().has_reader(|reader| reader == address);
+    /// Whether a member reads a stream from this address. It need not be a peer: a learner also probes its former leaders.
+    pub(crate) fn has_member_at(&self, address: IpAddr) -> bool {
+        let reads = |member: &Arc<Peer>| member.contact().has_reader(|reader| reader == address);
         self.identity.dialect.is_some() && self.peers.receivers().iter().any(reads)
     }
 
@@ -68,7 +68,7 @@ impl<M: 'static> TaskContext<M> {
         if membership == Membership::Unknown {
             self.learn_sender(from, headers, false);
         }
-        // etcd refuses a member that it does not know. A node of raftwire may have no other way to get an answer.
+        // etcd refuses a member that it does not know. A member of raftwire may have no other way to get an answer.
         let may_stream = membership == Membership::Peer || self.identity.dialect.is_some();
         let peer = self.peers.receiver(from).filter(|_| may_stream);
         // Only the streams of a peer are reserved for its own address. A stranger could announce any address for a remote.

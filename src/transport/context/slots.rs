@@ -37,13 +37,13 @@ pub(crate) struct ConnectionSlots {
 #[derive(Debug, Default)]
 struct TakenSlots {
     /// The oldest is first.
-    entries: VecDeque<Entry>,
+    entries: VecDeque<TakenSlot>,
     /// How many slots were ever taken.
     total: u64,
 }
 
 #[derive(Debug)]
-struct Entry {
+struct TakenSlot {
     number: u64,
     from: Option<IpAddr>,
     /// The connection does not compete with those of strangers.
@@ -99,7 +99,7 @@ impl ConnectionSlots {
         }
         taken.total += 1;
         let number = taken.total;
-        taken.entries.push_back(Entry {
+        taken.entries.push_back(TakenSlot {
             number,
             from: address,
             is_known,
@@ -165,8 +165,8 @@ impl TakenSlots {
     }
 
     /// Evicts the oldest connection that matches if there are `max` of them.
-    fn make_room(&mut self, max: usize, matches: impl Fn(&Entry) -> bool) {
-        let matches = |entry: &Entry| !entry.is_protected && matches(entry);
+    fn make_room(&mut self, max: usize, matches: impl Fn(&TakenSlot) -> bool) {
+        let matches = |entry: &TakenSlot| !entry.is_protected && matches(entry);
         if self.entries.iter().filter(|entry| matches(entry)).count() < max {
             return;
         }

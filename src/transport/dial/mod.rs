@@ -57,7 +57,7 @@ impl HttpClient {
         let record = |finding, error: Option<&ConnectionError>| {
             if detection.is_on() {
                 let mut contact = peer.contact();
-                contact.judge(finding, Instant::now());
+                contact.record_finding(finding, Instant::now());
                 let has_answered = error.and_then(|it| finding.has_old_server_answered(it));
                 contact.dialed_old(url, has_answered);
                 if let (Some(error), Some(false)) = (error, has_answered) {
@@ -131,7 +131,7 @@ impl HttpClient {
             let address = named.or_else(|| (*socket).carrier()?.peer_addr().ok());
             peer.contact().resolved(url, &[], address.map(|it| it.ip()));
         }
-        Ok(Self { via, place, signature: Some(peer.signature.clone()), ..Self::new(socket) })
+        Ok(Self { via, place, reported: Some(peer.reported.clone()), ..Self::new(socket) })
     }
 }
 

@@ -50,7 +50,7 @@ impl<M: TransportMessage> Prober<M> {
             // Do not let a running probe delay the check. The probe may hang at a dead process,
             // and the new process is refused until the check has run.
             match first(doubted, self.probe_at(next)).await {
-                First::Left(()) => self.check_occupant().await,
+                First::Left(()) => self.check_address().await,
                 First::Right(()) => next = Instant::now() + period,
             }
         }
@@ -77,7 +77,7 @@ impl<M: TransportMessage> Prober<M> {
     }
 
     /// Finds out on a new connection which process answers at the peer's address.
-    async fn check_occupant(&mut self) {
+    async fn check_address(&mut self) {
         let (context, peer) = (&*self.context, &self.peer);
         let Some(url) = peer.contact().url() else { return };
         let before = peer.contact().process();
@@ -88,12 +88,12 @@ impl<M: TransportMessage> Prober<M> {
             (greeted.member == Some(peer.id)).then_some(greeted)
         }));
         // If the peer's machine has lost power, the dial hangs for seconds. The peer's new process cannot wait that long for answers.
-        let (wait_max, heard) = (context.config.redial.wait_max, peer.receipts.stream_bytes());
+        let (wait_max, heard) = (context.config.redial.wait_max, peer.progress.stream_bytes());
         let round_trip = peer.probes.stats().round_trip.unwrap_or_default();
         let greeted = match timeout(wait_max / 8 + round_trip * 8, &mut greeted).await {
             Ok(greeted) => greeted,
             Err(_) => {
-                if peer.receipts.stream_bytes() == heard {
+                if peer.progress.stream_bytes() == heard {
                     peer.contact().found_nobody();
                 }
                 greeted.await

@@ -4,7 +4,7 @@
 
 use crate::GroupId;
 use crate::http::{Body, BodyError, BodyErrorKind};
-use crate::transport::net::body::{BYTES_PER_TIMEOUT_MIN, BodyReader, BodyTimeout};
+use crate::transport::net::body::{BYTES_PER_TIMEOUT_MIN, BodyTimeout, SocketBody};
 use crate::transport::net::socket::set_read_threshold;
 use crate::transport::report::snapshot_counters::SnapshotCounters;
 use crate::transport::{BoxSocket, ConnectionError};
@@ -110,7 +110,7 @@ impl SnapshotReader {
     /// Receives the rest of the database into memory, so that no read has to wait.
     pub(crate) async fn receive_all(&mut self, bytes_max: u64) -> io::Result<()> {
         let Self { socket, unparsed, body, timeout, piece, .. } = self;
-        let mut body = BodyReader { socket, unparsed, body, timeout };
+        let mut body = SocketBody { socket, unparsed, body, timeout };
         while piece.len() as u64 <= bytes_max {
             if piece.len() as u64 > self.bytes_left_max {
                 self.is_too_large = true;
@@ -159,7 +159,7 @@ impl BufRead for SnapshotReader {
                 self.unparsed.reserve(READ_BYTES);
             }
             let Self { socket, unparsed, body, timeout, canceled, .. } = self;
-            let mut body = BodyReader { socket, unparsed, body, timeout };
+            let mut body = SocketBody { socket, unparsed, body, timeout };
             let next = runtime.block_on(async {
                 let mut next = pin!(body.next());
                 poll_fn(|cx| match Pin::new(&mut *canceled).poll(cx) {

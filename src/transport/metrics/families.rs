@@ -5,7 +5,7 @@
 //! Source: etcd 3.7.4, `rafthttp/metrics.go:19-181` and `membership/metrics.go:19-44`.
 //! The help texts of etcd's metrics are etcd's.
 
-use super::{Family, Rows, Source, Value};
+use super::{Family, Rows, Scrape, Value};
 use crate::error::Fault;
 use crate::transport::peer::Peer;
 use crate::transport::report::snapshot_counters::SnapshotCounters;
@@ -20,7 +20,7 @@ const fn family(
     name: &'static str,
     help: &'static str,
     labels: &'static [&'static str],
-    read: fn(&Source<'_>, &mut Rows),
+    read: fn(&Scrape<'_>, &mut Rows),
 ) -> Family {
     Family { name, help, metric_type, labels, read }
 }
@@ -306,11 +306,11 @@ pub(super) const FAMILIES: &[Family] = &[
 ];
 
 /// The families that only the adapters have.
-pub(super) const NODE_FAMILIES: &[Family] = &[
+pub(super) const ADAPTER_FAMILIES: &[Family] = &[
     family(
         GAUGE,
         "raftwire_peer_reachable",
-        "Whether this node reaches the peer, on either network. Absent while that is unknown.",
+        "Whether this member reaches the peer, on either network. Absent while that is unknown.",
         &["Remote"],
         |source, rows| source.each_flag(rows, |status| status.is_reachable),
     ),
@@ -334,7 +334,7 @@ pub(super) const NODE_FAMILIES: &[Family] = &[
     ),
 ];
 
-impl Source<'_> {
+impl Scrape<'_> {
     fn each_flag(&self, rows: &mut Rows, flag: fn(&PeerStatus) -> Option<bool>) {
         self.each(|id, _, peer| {
             flag(&peer.status()).inspect(|flag| rows.add(&[id], u64::from(*flag)));

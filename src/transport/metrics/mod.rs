@@ -14,7 +14,7 @@ use crate::transport::peer::peers::Peers;
 use crate::transport::report::histogram::Durations;
 use crate::transport::report::names::MemberNames;
 use crate::transport::{PeerStats, TransportConfig};
-use families::{FAMILIES, NODE_FAMILIES};
+use families::{ADAPTER_FAMILIES, FAMILIES};
 use prometheus::TextEncoder;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::{
@@ -88,7 +88,7 @@ impl Metrics {
 const NODE: &str = "Node";
 
 fn families(names: &MemberNames) -> impl Iterator<Item = &'static Family> {
-    FAMILIES.iter().chain(if names.are_own() { NODE_FAMILIES } else { &[] })
+    FAMILIES.iter().chain(if names.are_own() { ADAPTER_FAMILIES } else { &[] })
 }
 
 impl Collector for Metrics {
@@ -98,7 +98,7 @@ impl Collector for Metrics {
 
     fn collect(&self) -> Vec<MetricFamily> {
         let peers = self.peers.all().into_iter();
-        let source = Source {
+        let source = Scrape {
             metrics: self,
             peers: peers.map(|peer| (peer.id.to_string(), peer.stats(), peer)).collect(),
         };
@@ -107,7 +107,7 @@ impl Collector for Metrics {
 }
 
 /// The statistics from which all metrics are made.
-struct Source<'a> {
+struct Scrape<'a> {
     metrics: &'a Metrics,
     /// The id of each peer as text, its statistics, and its other counters.
     peers: Vec<(String, PeerStats, Arc<Peer>)>,
@@ -119,7 +119,7 @@ struct Family {
     help: &'static str,
     metric_type: MetricType,
     labels: &'static [&'static str],
-    read: fn(&Source<'_>, &mut Rows),
+    read: fn(&Scrape<'_>, &mut Rows),
 }
 
 /// The values of a family, each with its labels.
@@ -145,7 +145,7 @@ impl Family {
         at.filter(|_| names.are_own())
     }
 
-    fn read(&self, source: &Source<'_>) -> MetricFamily {
+    fn read(&self, source: &Scrape<'_>) -> MetricFamily {
         let mut rows = Rows::default();
         (self.read)(source, &mut rows);
         let names = &source.metrics.names;

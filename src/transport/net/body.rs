@@ -3,7 +3,7 @@
 //! `crate::http` parses the framing. This file adds the socket and the timeout.
 
 use crate::http::{Body, Step};
-use crate::transport::net::receipts::{Flow, Receipts};
+use crate::transport::net::progress_reports::{Flow, PeerProgress};
 use crate::transport::{BoxSocket, ConnectionError};
 use bytes::{Buf, Bytes, BytesMut};
 use std::sync::Arc;
@@ -27,12 +27,12 @@ pub(crate) struct BodyTimeout {
     timeout: Duration,
     left: Duration,
     /// Set if the sender is to learn that its posted message arrives.
-    pub(crate) receipts: Option<Arc<Receipts>>,
+    pub(crate) progress: Option<Arc<PeerProgress>>,
 }
 
 impl BodyTimeout {
     pub(crate) fn new(timeout: Duration) -> Self {
-        Self { timeout, left: timeout, receipts: None }
+        Self { timeout, left: timeout, progress: None }
     }
 
     async fn read(
@@ -44,7 +44,7 @@ impl BodyTimeout {
         let read = timeout(self.left, socket.read_buf(unparsed)).await;
         let read = read.map_err(|_| ConnectionError::SlowBody(self.timeout))?;
         let bytes = read.map_err(ConnectionError::Io)?;
-        self.receipts.as_ref().inspect(|it| it.read(Flow::Posted, bytes));
+        self.progress.as_ref().inspect(|it| it.read(Flow::Posted, bytes));
         let counted = u32::try_from(bytes).unwrap_or(u32::MAX).min(BYTES_PER_TIMEOUT_MIN);
         let restored = self.timeout * counted / BYTES_PER_TIMEOUT_MIN;
         self.left = (self.left.saturating_sub(start.elapsed()) + restored).min(self.timeout);
@@ -53,7 +53,7 @@ impl BodyTimeout {
 }
 
 /// Reads the body of the current request of a connection.
-pub(crate) struct BodyReader<'a> {
+pub(crate) struct SocketBody<'a> {
     pub(crate) socket: &'a mut BoxSocket,
     /// Bytes that were received and not parsed.
     pub(crate) unparsed: &'a mut BytesMut,
@@ -61,7 +61,7 @@ pub(crate) struct BodyReader<'a> {
     pub(crate) timeout: &'a mut BodyTimeout,
 }
 
-impl BodyReader<'_> {
+impl SocketBody<'_> {
     /// Returns the next piece of the body, or `None` at its end.
     pub(crate) async fn next(&mut self) -> Result<Option<BytesMut>, ConnectionError> {
         loop {
@@ -132,7 +132,7 @@ mod tests {
             }
         });
         let start = Instant::now();
-        let mut body = BodyReader {
+        let mut body = SocketBody {
             socket: &mut (Box::new(server) as BoxSocket),
             unparsed: &mut BytesMut::new(),
             body: &mut Body::until_close(),

@@ -2,11 +2,11 @@
 //!
 //! `protocol/request.rs` builds the requests and interprets the responses. `proxy` chooses the way to the peer.
 
-use super::names::Name;
+use super::names::HostName;
 use super::socket::write_all;
 use crate::http::{Body, HeadLimits, ResponseHead, Step};
 use crate::transport::protocol::identity::{CLUSTER_ID, GREETING};
-use crate::transport::protocol::signature::Signature;
+use crate::transport::protocol::reported_identity::ReportedIdentity;
 use crate::transport::protocol::snapshot_part::SNAPSHOT;
 use crate::transport::{BoxSocket, ConnectionError, Via, lock};
 use bytes::{Buf, BytesMut};
@@ -35,11 +35,11 @@ pub(crate) struct HttpClient {
     /// The proxy, if the connection has one.
     pub(crate) via: Option<Via>,
     /// The host name, and the address of it that was dialed.
-    pub(crate) place: Option<(Name, SocketAddr)>,
+    pub(crate) place: Option<(HostName, SocketAddr)>,
     /// The header line that each request needs after the proof of a secret.
     pub(crate) session: Option<String>,
     /// The client stores here how the server identifies itself in a greeting, or in a response with status 412.
-    pub(crate) signature: Option<Arc<Mutex<Signature>>>,
+    pub(crate) reported: Option<Arc<Mutex<ReportedIdentity>>>,
 }
 
 impl HttpClient {
@@ -50,7 +50,7 @@ impl HttpClient {
             via: None,
             place: None,
             session: None,
-            signature: None,
+            reported: None,
         }
     }
 
@@ -105,10 +105,10 @@ impl HttpClient {
             return if is_whole { Err(ConnectionError::NeedsTls) } else { Ok(None) };
         }
         let parsed = ResponseHead::parse(&self.received, limits)?;
-        if let (Some((head, _)), Some(signature)) = (&parsed, &self.signature)
+        if let (Some((head, _)), Some(reported)) = (&parsed, &self.reported)
             && (head.status == 412 || head.headers.get(GREETING).is_some())
         {
-            *lock(signature) = Signature::of_response(&head.headers);
+            *lock(reported) = ReportedIdentity::of_response(&head.headers);
         }
         // The name may have an address of another member or cluster.
         if parsed.as_ref().is_some_and(|(head, _)| head.status == 412) {

@@ -1,6 +1,5 @@
 //! Sockets, timers, proxies, and HTTP on one connection.
 
-pub(crate) mod alarm;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub(crate) mod body;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
@@ -8,7 +7,8 @@ pub(crate) mod client;
 pub(crate) mod first;
 pub(crate) mod names;
 pub(crate) mod progress;
+pub(crate) mod progress_reports;
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 pub(crate) mod proxy;
-pub(crate) mod receipts;
 pub(crate) mod socket;
+pub(crate) mod timer;

@@ -55,14 +55,14 @@ const NAMES_MAX: usize = 1024;
 
 /// The names that were dialed. The one that was used last is at the end.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Names(Arc<Mutex<Vec<Name>>>);
+pub(crate) struct HostNames(Arc<Mutex<Vec<HostName>>>);
 
 /// What is known about the host name of one URL.
 #[derive(Clone, Debug)]
-pub(crate) struct Name(Arc<(PeerUrl, watch::Sender<State>)>);
+pub(crate) struct HostName(Arc<(PeerUrl, watch::Sender<Lookups>)>);
 
 #[derive(Debug, Default)]
-struct State {
+struct Lookups {
     /// The addresses in the order of their dials, and when another member has last answered at each.
     addresses: Vec<(SocketAddr, Option<Instant>)>,
     /// When each running lookup began, oldest first.
@@ -73,7 +73,7 @@ struct State {
 }
 
 /// Counts a lookup as running. Its task may be dropped with its runtime.
-struct Running(Name, Instant);
+struct Running(HostName, Instant);
 
 impl Drop for Running {
     fn drop(&mut self) {
@@ -81,27 +81,31 @@ impl Drop for Running {
     }
 }
 
-impl Names {
-    fn all(&self) -> MutexGuard<'_, Vec<Name>> {
+impl HostNames {
+    fn all(&self) -> MutexGuard<'_, Vec<HostName>> {
         lock(&self.0)
     }
 
     /// Returns the addresses of the last lookup of `url`, if there was one.
     pub(crate) fn addresses(&self, url: &PeerUrl) -> Vec<SocketAddr> {
-        self.all().iter().rfind(|name| name.0.0 == *url).map(Name::addresses).unwrap_or_default()
+        self.all()
+            .iter()
+            .rfind(|name| name.0.0 == *url)
+            .map(HostName::addresses)
+            .unwrap_or_default()
     }
 
     /// Whether a lookup of `url` is running, and no earlier lookup has answered.
     pub(crate) fn awaits_first_lookup(&self, url: &PeerUrl) -> bool {
-        let awaits = |state: &State| state.answers == 0 && !state.running.is_empty();
+        let awaits = |state: &Lookups| state.answers == 0 && !state.running.is_empty();
         self.all().iter().any(|name| name.0.0 == *url && awaits(&name.state()))
     }
 
-    pub(crate) fn of(&self, url: &PeerUrl) -> Name {
+    pub(crate) fn of(&self, url: &PeerUrl) -> HostName {
         let mut names = self.all();
         let name = match names.iter().rposition(|name| name.0.0 == *url) {
             Some(at) => names.remove(at),
-            None => Name(Arc::new((url.clone(), watch::Sender::default()))),
+            None => HostName(Arc::new((url.clone(), watch::Sender::default()))),
         };
         if names.len() >= NAMES_MAX {
             names.remove(0);
@@ -111,12 +115,12 @@ impl Names {
     }
 }
 
-impl Name {
-    fn state(&self) -> watch::Ref<'_, State> {
+impl HostName {
+    fn state(&self) -> watch::Ref<'_, Lookups> {
         self.0.1.borrow()
     }
 
-    fn change(&self, change: impl FnOnce(&mut State)) {
+    fn change(&self, change: impl FnOnce(&mut Lookups)) {
         self.0.1.send_modify(change);
     }
 
@@ -350,7 +354,7 @@ mod tests {
             sleep(ADDRESS_HEAD_START * 6 / 5).await;
             Err(ErrorKind::ConnectionRefused.into())
         };
-        let name = Names::default().of(&PeerUrl::verbatim("http://a:1"));
+        let name = HostNames::default().of(&PeerUrl::verbatim("http://a:1"));
         let dialed = timeout(Duration::from_secs(1), name.connect(resolve, refuse)).await;
         assert_eq!(dialed.unwrap().err().unwrap().kind(), ErrorKind::ConnectionRefused);
     }
@@ -366,7 +370,7 @@ mod tests {
             true => Ok(Box::new(tokio::io::duplex(1).0) as BoxSocket),
             false => std::future::pending().await,
         };
-        let name = Names::default().of(&PeerUrl::verbatim("http://a:1"));
+        let name = HostNames::default().of(&PeerUrl::verbatim("http://a:1"));
         let dialed = timeout(RECHECK_PERIOD * 5 / 2, name.connect(resolve, dial)).await;
         assert_eq!(dialed.unwrap().unwrap().1, address(2));
     }

@@ -2,7 +2,7 @@
 //!
 //! Each reader and writer reports its own progress, and closes its own connection.
 
-use super::alarm::Ticks;
+use super::timer::Ticks;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::Instant;

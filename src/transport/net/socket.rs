@@ -2,7 +2,7 @@
 //!
 //! Listeners are in `accept/listener.rs`, proxies in `proxy`, and the handshake in `crate::tls`.
 
-use super::names::Names;
+use super::names::HostNames;
 use crate::transport::{ConnectionError, PeerUrl};
 #[cfg(any(target_os = "linux", target_os = "android"))]
 use nix::{libc, setsockopt_impl, sockopt_impl, sys::socket::SetSockOpt};
@@ -242,12 +242,12 @@ pub trait Dial: Send + Sync + 'static {
 pub struct SocketOptions {
     /// `TCP_NODELAY`. On by default. Without it a small batch may wait up to 40 ms for an acknowledgement.
     pub nodelay: bool,
-    /// `SO_KEEPALIVE`, with this idle time and interval. 30 s by default, as in etcd. It detects a dead host
+    /// `SO_KEEPALIVE`, with this idle time and interval. 30 s by default, as in etcd. It detects a dead machine
     /// on connections without heartbeats.
     pub keepalive: Option<Duration>,
     /// `TCP_USER_TIMEOUT`: how long written bytes may stay unacknowledged. 10 s by default. Linux only.
     ///
-    /// It detects a dead host while the socket still accepts bytes. The write timeout cannot do that.
+    /// It detects a dead machine while the socket still accepts bytes. The write timeout cannot do that.
     /// It is off while the peer reports that it receives the bytes, because Linux also counts a wait for a full proxy.
     pub user_timeout: Option<Duration>,
     /// `TCP_NOTSENT_LOWAT`: how many bytes the socket accepts before it can send them. 128 KiB by default.
@@ -311,7 +311,7 @@ pub struct TcpDial {
     options: SocketOptions,
     timeout: Duration,
     /// Only [`Dial::dial`] uses these. The transport has its own.
-    names: Names,
+    names: HostNames,
     #[cfg(feature = "tls-no-provider")]
     tls: Option<crate::tls::Tls>,
 }
@@ -325,7 +325,7 @@ impl TcpDial {
         Self {
             options,
             timeout,
-            names: Names::default(),
+            names: HostNames::default(),
             #[cfg(feature = "tls-no-provider")]
             tls: None,
         }

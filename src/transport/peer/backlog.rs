@@ -4,8 +4,8 @@
 //! outage, would take seconds there. Later messages would have to wait as long, or overtake them.
 
 use super::Peer;
-use super::ways::Way;
-use crate::raftpb::{Packed, RaftMessage};
+use super::routing::ConnectionKind;
+use crate::raftpb::{EncodedMessage, RaftMessage};
 use crate::transport::send::batch::After;
 use crate::transport::send::{PipelineLane, SendQueue, Sending};
 use crate::transport::{MessageClass, StreamKind};
@@ -15,12 +15,16 @@ impl Peer {
     /// Call this when the `message` stream to the peer has opened.
     pub(crate) fn move_backlog<M: RaftMessage>(&self) {
         for lane in PipelineLane::ALL {
-            self.move_lane::<M>(lane, &self.routes[lane as usize].last_way());
+            self.move_lane::<M>(lane, &self.last_connections[lane as usize].lock());
         }
     }
 
-    /// Moves the waiting messages of one lane. The caller holds the lock of its route, so no new message overtakes them.
-    pub(super) fn move_lane<M: RaftMessage>(&self, lane: PipelineLane, _: &MutexGuard<'_, Way>) {
+    /// Moves the waiting messages of one lane. The caller holds the lock of its `LastConnection`, so no new message overtakes them.
+    pub(super) fn move_lane<M: RaftMessage>(
+        &self,
+        lane: PipelineLane,
+        _: &MutexGuard<'_, ConnectionKind>,
+    ) {
         let (posts, stream) = (self.pipeline(lane), self.queue(StreamKind::Message));
         // Raft repeats appends by itself. In etcd's dialects no peer rests, and a lane has few other messages.
         let is_wanted = match lane {
@@ -33,7 +37,8 @@ impl Peer {
         }
         for (number, mut batch) in posts.take_waiting().into_iter().enumerate() {
             let is_moved = batch.take_request().is_some_and(|(group, class, body)| {
-                let Some(message) = Packed::encoded(body, self.dialect).unpack::<M>() else {
+                let Some(message) = EncodedMessage::from_bytes(body, self.dialect).decode::<M>()
+                else {
                     return false;
                 };
                 // The limits of the pipeline hold for these messages.

@@ -1,10 +1,10 @@
-//! What all peers share while a cluster switches to raftwire. `contact/verdict.rs` decides for each peer.
+//! What all peers share while a cluster switches to raftwire. `contact/old_network.rs` decides for each peer.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tokio::sync::Notify;
 
 #[derive(Debug, Default)]
-pub(crate) struct Detection {
+pub(crate) struct OldPeerDetection {
     is_on: AtomicBool,
     has_own_port: AtomicBool,
     has_shared_port: AtomicBool,
@@ -12,7 +12,7 @@ pub(crate) struct Detection {
     pub(crate) changed: Notify,
 }
 
-impl Detection {
+impl OldPeerDetection {
     pub(crate) fn turn_on(&self) {
         self.is_on.store(true, Relaxed);
         self.changed.notify_waiters();

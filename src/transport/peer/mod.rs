@@ -1,7 +1,7 @@
 //! Another member of the cluster, with its queues and counters.
 //!
 //! `contact` has all that this member believes about it, and `watch.rs` lets tasks wait for a change of that.
-//! `peers.rs` has the set of all peers. `ways.rs` chooses the connection for each message.
+//! `peers.rs` has the set of all peers. `routing.rs` chooses the connection for each message.
 //! The module `send` has the queues and their writers.
 
 mod backlog;
@@ -11,23 +11,23 @@ pub(crate) mod detection;
 pub(crate) mod outlet;
 pub(crate) mod peers;
 pub(crate) mod rest;
+mod routing;
 pub(crate) mod snapshot_places;
 mod status;
 pub(crate) mod watch;
-mod ways;
 
 use crate::MemberId;
 use crate::raftpb::Dialect;
 use crate::transport::calls::PeerCalls;
-use crate::transport::net::receipts::Receipts;
+use crate::transport::net::progress_reports::PeerProgress;
 use crate::transport::peer::changes::Changes;
 use crate::transport::peer::contact::Contact;
-use crate::transport::peer::detection::Detection;
+use crate::transport::peer::detection::OldPeerDetection;
 use crate::transport::peer::rest::Rest;
+use crate::transport::peer::routing::LastConnection;
 use crate::transport::peer::snapshot_places::SnapshotPlaces;
-use crate::transport::peer::ways::Route;
 use crate::transport::protocol::etcd_2::LeaderTerm;
-use crate::transport::protocol::signature::Signature;
+use crate::transport::protocol::reported_identity::ReportedIdentity;
 use crate::transport::report::drops::Drops;
 use crate::transport::report::measurements::Measurements;
 use crate::transport::report::snapshot_counters::SnapshotCounters;
@@ -48,7 +48,7 @@ pub(crate) struct Peer {
     contact: Mutex<Contact>,
     /// Announces when the contact changes, and when the peer is cut or closed.
     changes: Changes,
-    detection: Arc<Detection>,
+    detection: Arc<OldPeerDetection>,
     /// See [`TransportConfig::large_bytes`].
     large_bytes: usize,
     dialect: Dialect,
@@ -64,9 +64,9 @@ pub(crate) struct Peer {
     pub(crate) answers: SendQueue,
     /// In the order of [`PipelineLane::ALL`].
     pipeline: [SendQueue; 3],
-    routes: [Route; 4],
+    last_connections: [LastConnection; 4],
     pub(crate) pipeline_counters: StreamCounters,
-    pub(crate) receipts: Arc<Receipts>,
+    pub(crate) progress: Arc<PeerProgress>,
     pub(crate) etcd_2_term: LeaderTerm,
     pub(crate) calls: PeerCalls,
     /// When the last proposal, read or call has come from the peer.
@@ -79,7 +79,7 @@ pub(crate) struct Peer {
     pub(crate) has_writers: AtomicBool,
     pub(crate) rest: Rest,
     /// What has last answered at the peer's address, for the text of a refusal.
-    pub(crate) signature: Arc<Mutex<Signature>>,
+    pub(crate) reported: Arc<Mutex<ReportedIdentity>>,
     /// Whether the messages to the peer are dropped, to simulate a broken network. Calls fail in both directions.
     is_cut: AtomicBool,
     /// Whether the messages from the peer are dropped too.
@@ -99,7 +99,7 @@ impl Peer {
         id: MemberId,
         urls: &[PeerUrl],
         config: &TransportConfig,
-        detection: Arc<Detection>,
+        detection: Arc<OldPeerDetection>,
     ) -> Self {
         let stream = |kind| {
             let has_bulk_lane = kind == StreamKind::Message;
@@ -123,9 +123,9 @@ impl Peer {
             streams: StreamKind::ALL.map(stream),
             answers: stream(StreamKind::Message).0.without_heartbeats(),
             pipeline: PipelineLane::ALL.map(|_| SendQueue::new(false, config.queue)),
-            routes: Route::all(),
+            last_connections: LastConnection::all(),
             pipeline_counters: StreamCounters::default(),
-            receipts: Arc::default(),
+            progress: Arc::default(),
             etcd_2_term: LeaderTerm::default(),
             calls: PeerCalls::new(config.call_bytes_max),
             defers_appends: config.defers_appends,
@@ -136,7 +136,7 @@ impl Peer {
             snapshots_received: Arc::default(),
             has_writers: AtomicBool::new(false),
             rest: Rest::default(),
-            signature: Arc::default(),
+            reported: Arc::default(),
             is_cut: AtomicBool::new(false),
             is_ignored: AtomicBool::new(false),
         }
@@ -177,7 +177,7 @@ impl Peer {
     }
 
     fn reroute(&self) {
-        self.routes.iter().for_each(Route::reconsider);
+        self.last_connections.iter().for_each(LastConnection::reconsider);
     }
 
     #[inline]

@@ -3,7 +3,7 @@
 use super::Peer;
 use super::peers::Peers;
 use crate::raftpb::RaftMessage;
-use crate::transport::send::{Locked, PipelineLane, Sending};
+use crate::transport::send::{LockedQueue, PipelineLane, Sending};
 use crate::transport::{MessageClass, QueueLevel, SendError, StreamKind};
 use std::fmt;
 use std::sync::{Arc, Weak};
@@ -12,7 +12,7 @@ use std::sync::{Arc, Weak};
 pub struct Outlet<'a> {
     peers: &'a Peers,
     peer: &'a Arc<Peer>,
-    held: Option<Locked<'a>>,
+    held: Option<LockedQueue<'a>>,
 }
 
 /// The connection that carries the appends to a peer, with its number. Appends queued for an earlier connection may be lost.

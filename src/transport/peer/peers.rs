@@ -2,9 +2,9 @@
 //!
 //! `contact` has the states of a member. The embedder decides the membership, and `api` starts the tasks.
 
-use super::contact::{Membership, Naming, Standing, Usage};
-use super::detection::Detection;
-use super::rest::Waker;
+use super::contact::{KindChange, MemberKind, Membership, Usage};
+use super::detection::OldPeerDetection;
+use super::rest::PeerWaker;
 use super::{Cut, Peer};
 use crate::MemberId;
 use crate::raftpb::RaftMessage;
@@ -20,17 +20,17 @@ use tokio::time::Instant;
 /// All peers and remotes, and the members that were removed from the cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
-    members: RwLock<Members>,
+    members: RwLock<MemberTable>,
     /// Counts the requests with messages from senders that are not peers.
     pub(crate) unknown_requests: StreamCounters,
     /// Counts the snapshots from senders that are not peers.
     pub(crate) unknown_snapshots: Arc<SnapshotCounters>,
-    pub(crate) detection: Arc<Detection>,
-    pub(crate) waker: OnceLock<Waker>,
+    pub(crate) detection: Arc<OldPeerDetection>,
+    pub(crate) waker: OnceLock<PeerWaker>,
 }
 
 #[derive(Debug, Default)]
-struct Members {
+struct MemberTable {
     /// The peers come first, so that strangers cannot slow down the search for one.
     known: Vec<Known>,
     /// The members that were removed, with their last addresses.
@@ -42,7 +42,7 @@ struct Members {
 #[derive(Debug)]
 struct Known {
     peer: Arc<Peer>,
-    standing: Standing,
+    kind: MemberKind,
     usage: Usage,
     /// Tracks whether the member still sends messages.
     talking: Usage,
@@ -54,11 +54,11 @@ struct Known {
 const LEARNED_MAX: usize = 32;
 
 impl Peers {
-    fn read(&self) -> RwLockReadGuard<'_, Members> {
+    fn read(&self) -> RwLockReadGuard<'_, MemberTable> {
         self.members.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, Members> {
+    fn write(&self) -> RwLockWriteGuard<'_, MemberTable> {
         self.members.write().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -100,7 +100,7 @@ impl Peers {
 
     /// Starts the tasks of the peer, if it rests.
     pub(crate) fn wake(&self, peer: &Arc<Peer>) {
-        if let Some(Waker(wake)) = self.waker.get().filter(|_| peer.is_resting()) {
+        if let Some(PeerWaker(wake)) = self.waker.get().filter(|_| peer.is_resting()) {
             wake.0(peer);
         }
     }
@@ -113,18 +113,13 @@ impl Peers {
         }
     }
 
-    fn select(&self, matches: impl Fn(Standing) -> bool) -> Vec<Arc<Peer>> {
-        self.read()
-            .known
-            .iter()
-            .filter(|it| matches(it.standing))
-            .map(|it| it.peer.clone())
-            .collect()
+    fn select(&self, matches: impl Fn(MemberKind) -> bool) -> Vec<Arc<Peer>> {
+        self.read().known.iter().filter(|it| matches(it.kind)).map(|it| it.peer.clone()).collect()
     }
 
     /// Returns all peers, without the remotes.
     pub(crate) fn all(&self) -> Vec<Arc<Peer>> {
-        self.select(Standing::is_peer)
+        self.select(MemberKind::is_peer)
     }
 
     /// Returns all peers and remotes.
@@ -139,11 +134,11 @@ impl Peers {
 
     /// Returns the peer with this id.
     pub(crate) fn find(&self, id: MemberId) -> Option<Arc<Peer>> {
-        self.read().find(id).filter(|it| it.standing.is_peer()).map(|it| it.peer.clone())
+        self.read().find(id).filter(|it| it.kind.is_peer()).map(|it| it.peer.clone())
     }
 
-    pub(crate) fn standing(&self, id: MemberId) -> Option<Standing> {
-        self.read().find(id).map(|it| it.standing)
+    pub(crate) fn kind(&self, id: MemberId) -> Option<MemberKind> {
+        self.read().find(id).map(|it| it.kind)
     }
 
     /// Adds a peer or a remote, and lifts its ban. Returns the member and whether it has just become a peer.
@@ -152,17 +147,17 @@ impl Peers {
     pub(crate) fn add(
         &self,
         id: MemberId,
-        naming: Naming,
+        change: KindChange,
         urls: &[PeerUrl],
         config: &TransportConfig,
     ) -> (Arc<Peer>, bool) {
         let mut members = self.write();
         let former_urls = members.banned.remove(&id).filter(|_| !urls.is_empty());
         let (peer, was_peer) = match members.find(id) {
-            Some(known) => (known.peer.clone(), known.standing.is_peer()),
+            Some(known) => (known.peer.clone(), known.kind.is_peer()),
             None => (members.insert(Peer::new(id, urls, config, self.detection.clone())), false),
         };
-        let is_peer = members.rename(id, naming).is_some_and(Standing::is_peer);
+        let is_peer = members.change_kind(id, change).is_some_and(MemberKind::is_peer);
         if !was_peer {
             let mut contact = peer.contact();
             // A removed process may still run, and read the streams of the id that is added again.
@@ -175,16 +170,16 @@ impl Peers {
         (peer, is_peer && !was_peer)
     }
 
-    /// Changes the standing of a known member.
-    pub(crate) fn rename(&self, id: MemberId, naming: Naming) {
-        self.write().rename(id, naming);
+    /// Changes the kind of a known member.
+    pub(crate) fn change_kind(&self, id: MemberId, change: KindChange) {
+        self.write().change_kind(id, change);
     }
 
     /// Returns the peer with this id, which now counts as named by the embedder.
-    pub(crate) fn rename_peer(&self, id: MemberId) -> Option<Arc<Peer>> {
+    pub(crate) fn confirm_peer(&self, id: MemberId) -> Option<Arc<Peer>> {
         let mut members = self.write();
-        let peer = members.find(id).filter(|it| it.standing.is_peer())?.peer.clone();
-        members.rename(id, Naming::Peer);
+        let peer = members.find(id).filter(|it| it.kind.is_peer())?.peer.clone();
+        members.change_kind(id, KindChange::Peer);
         Some(peer)
     }
 
@@ -206,7 +201,7 @@ impl Peers {
         if members.find(id).is_some() || members.banned.contains_key(&id) {
             return;
         }
-        let learned = || members.known.iter().filter(|it| it.standing == Standing::Learned);
+        let learned = || members.known.iter().filter(|it| it.kind == MemberKind::Learned);
         let mut unused = None;
         if learned().count() >= LEARNED_MAX {
             let unused_ones = || learned().filter(|it| !it.usage.is_recent(it.peer.accepted()));
@@ -226,14 +221,14 @@ impl Peers {
 
     /// Removes the members whose time is over, and returns them. `checks_use` must be true once a minute.
     pub(crate) fn expire(&self, checks_use: bool) -> Vec<Arc<Peer>> {
-        let has_expired = |Known { peer, standing, usage, talking }: &mut Known| {
+        let has_expired = |Known { peer, kind, usage, talking }: &mut Known| {
             if checks_use {
                 talking.check(peer.received());
             }
             let is_unused = checks_use && usage.check(peer.accepted()) && !peer.is_busy();
             // A resting peer has no streams, so it looks silent even while it answers a call.
             let is_needed = peer.is_resting() && peer.is_busy();
-            !is_needed && standing.has_expired(peer.contact().silent_for(Instant::now()), is_unused)
+            !is_needed && kind.has_expired(peer.contact().silent_for(Instant::now()), is_unused)
         };
         self.write().known.extract_if(.., has_expired).map(|it| it.peer).collect()
     }
@@ -282,7 +277,7 @@ impl Peers {
     pub(crate) fn membership(&self, id: MemberId) -> Membership {
         let members = self.read();
         match members.find(id) {
-            Some(known) if known.standing.is_peer() => Membership::Peer,
+            Some(known) if known.kind.is_peer() => Membership::Peer,
             None if members.banned.contains_key(&id) => Membership::Removed,
             _ => Membership::Unknown,
         }
@@ -299,19 +294,19 @@ impl Peers {
     /// Whether a stream to any peer is read at this address.
     pub(crate) fn have_reader_at(&self, address: IpAddr) -> bool {
         let members = self.read();
-        let mut peers = members.known.iter().filter(|it| it.standing.is_peer());
+        let mut peers = members.known.iter().filter(|it| it.kind.is_peer());
         peers.any(|it| it.peer.contact().has_reader(|reader| reader == address))
     }
 
     /// Whether this address belongs to a peer, or to a remote that the embedder has added.
     pub(crate) fn have_address(&self, address: IpAddr) -> bool {
         let members = self.read();
-        let mut named = members.known.iter().filter(|it| it.standing != Standing::Learned);
+        let mut named = members.known.iter().filter(|it| it.kind != MemberKind::Learned);
         named.any(|it| it.peer.contact().has_address(address))
     }
 }
 
-impl Members {
+impl MemberTable {
     #[inline]
     fn find(&self, id: MemberId) -> Option<&Known> {
         self.known.iter().find(|it| it.peer.id == id)
@@ -321,20 +316,20 @@ impl Members {
         if self.cut.contains(&peer.id) {
             peer.set_cut(Cut::Outgoing);
         }
-        let (peer, standing, usage) = (Arc::new(peer), Standing::Learned, Usage::default());
-        self.known.push(Known { peer: peer.clone(), standing, usage, talking: usage });
+        let (peer, kind, usage) = (Arc::new(peer), MemberKind::Learned, Usage::default());
+        self.known.push(Known { peer: peer.clone(), kind, usage, talking: usage });
         peer
     }
 
-    /// Returns the new standing.
-    fn rename(&mut self, id: MemberId, naming: Naming) -> Option<Standing> {
+    /// Returns the new kind.
+    fn change_kind(&mut self, id: MemberId, change: KindChange) -> Option<MemberKind> {
         let known = self.known.iter_mut().find(|it| it.peer.id == id)?;
-        let standing = known.standing.after(naming);
-        if std::mem::replace(&mut known.standing, standing) != standing {
+        let kind = known.kind.after(change);
+        if std::mem::replace(&mut known.kind, kind) != kind {
             known.usage = Usage::default();
-            self.known.sort_by_key(|it| !it.standing.is_peer());
+            self.known.sort_by_key(|it| !it.kind.is_peer());
         }
-        Some(standing)
+        Some(kind)
     }
 
     fn remove(&mut self, id: MemberId) -> Option<Arc<Peer>> {

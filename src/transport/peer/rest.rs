@@ -33,7 +33,7 @@ pub(crate) struct Rest {
 /// Starts the tasks of a resting peer. It takes the lock of the tasks, so the caller must not hold that of the peers.
 ///
 /// `Metrics` holds the peers, and must stay unwind safe. `AssertUnwindSafe` is right because that lock ignores poisoning.
-pub(crate) struct Waker(pub(crate) AssertUnwindSafe<Box<Wake>>);
+pub(crate) struct PeerWaker(pub(crate) AssertUnwindSafe<Box<Wake>>);
 
 type Wake = dyn Fn(&Arc<Peer>) + Send + Sync;
 
@@ -44,7 +44,7 @@ impl Peer {
 
     /// Records a message. Returns false if the peer rests.
     ///
-    /// Only `send_otherwise` calls this, under the lock of its route. So the fast path of `send` costs nothing more.
+    /// Only `send_otherwise` calls this, under the lock of its `LastConnection`. So the fast path of `send` costs nothing more.
     pub(super) fn mark_used(&self) -> bool {
         self.rest.state.try_update(SeqCst, SeqCst, |it| (it != RESTING).then_some(USED)).is_ok()
     }
@@ -110,7 +110,7 @@ impl Peer {
     }
 }
 
-impl fmt::Debug for Waker {
+impl fmt::Debug for PeerWaker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Waker")
     }

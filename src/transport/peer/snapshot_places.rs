@@ -17,7 +17,7 @@ pub(crate) struct SnapshotPlaces {
 }
 
 /// The right to send a snapshot, or to wait for that right. Dropping it frees the place.
-pub(crate) struct Place {
+pub(crate) struct SnapshotPlace {
     _permit: OwnedSemaphorePermit,
     is_waiting: bool,
 }
@@ -30,21 +30,21 @@ impl SnapshotPlaces {
     }
 
     /// Returns a place for a snapshot whose message has this length, if one is free.
-    pub(crate) fn take(&self, message_bytes: usize) -> Option<Place> {
+    pub(crate) fn take(&self, message_bytes: usize) -> Option<SnapshotPlace> {
         if let Ok(_permit) = self.sending.clone().try_acquire_owned() {
-            return Some(Place { _permit, is_waiting: false });
+            return Some(SnapshotPlace { _permit, is_waiting: false });
         }
         let bytes = u32::try_from(message_bytes.saturating_add(WAITING_BYTES)).ok()?;
         let _permit = self.waiting_bytes.clone().try_acquire_many_owned(bytes).ok()?;
-        Some(Place { _permit, is_waiting: true })
+        Some(SnapshotPlace { _permit, is_waiting: true })
     }
 
     /// Waits until the snapshot of `place` may be sent.
-    pub(crate) async fn await_sending(&self, place: &mut Option<Place>) {
+    pub(crate) async fn await_sending(&self, place: &mut Option<SnapshotPlace>) {
         if place.as_ref().is_some_and(|place| place.is_waiting) {
             // Nobody closes the semaphore.
             let permit = self.sending.clone().acquire_owned().await.ok();
-            *place = permit.map(|_permit| Place { _permit, is_waiting: false });
+            *place = permit.map(|_permit| SnapshotPlace { _permit, is_waiting: false });
         }
     }
 }

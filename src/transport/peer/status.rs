@@ -30,7 +30,7 @@ impl Peer {
         error: &ConnectionError,
         config: &TransportConfig,
     ) -> Option<String> {
-        let signature = lock(&self.signature).clone();
-        signature.difference(error, Some(self.id), config)
+        let reported = lock(&self.reported).clone();
+        reported.difference(error, Some(self.id), config)
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// The locked contact of a peer. Dropping it carries out the effects, after the lock is free.
-pub(crate) struct Locked<'a> {
+pub(crate) struct LockedContact<'a> {
     contact: MutexGuard<'a, Contact>,
     /// This field is dropped after the lock.
     pending: Pending<'a>,
@@ -19,7 +19,7 @@ pub(crate) struct Locked<'a> {
 
 struct Pending<'a>(&'a Peer, Effects);
 
-impl Deref for Locked<'_> {
+impl Deref for LockedContact<'_> {
     type Target = Contact;
 
     fn deref(&self) -> &Contact {
@@ -27,13 +27,13 @@ impl Deref for Locked<'_> {
     }
 }
 
-impl DerefMut for Locked<'_> {
+impl DerefMut for LockedContact<'_> {
     fn deref_mut(&mut self) -> &mut Contact {
         &mut self.contact
     }
 }
 
-impl Drop for Locked<'_> {
+impl Drop for LockedContact<'_> {
     fn drop(&mut self) {
         self.pending.1 = self.contact.take_effects();
     }
@@ -52,16 +52,16 @@ impl Drop for Pending<'_> {
         if effects.has_changed {
             peer.changes.announce();
         }
-        if effects.has_new_verdict {
+        if effects.old_network_changed {
             peer.detection.changed.notify_waiters();
         }
     }
 }
 
 impl Peer {
-    pub(crate) fn contact(&self) -> Locked<'_> {
+    pub(crate) fn contact(&self) -> LockedContact<'_> {
         let contact = lock(&self.contact);
-        Locked { contact, pending: Pending(self, Effects::default()) }
+        LockedContact { contact, pending: Pending(self, Effects::default()) }
     }
 
     /// Waits until `check` returns something. It checks first, and then whenever the peer has changed.

@@ -7,7 +7,7 @@
 //!                                                     ▲──── 204 ◀──┘
 //! ```
 //!
-//! `peer/ways.rs` decides which messages come here. At the peer, `receiver.rs` decodes them.
+//! `peer/routing.rs` decides which messages come here. At the peer, `receiver.rs` decodes them.
 
 pub(crate) mod delivery;
 pub(crate) mod receiver;

@@ -7,7 +7,7 @@ use crate::codec::{CodecConfig, message};
 use crate::raftpb::RaftMessage;
 use crate::transport::ConnectionError;
 use crate::transport::context::chunked_bytes_max;
-use crate::transport::net::body::BodyReader;
+use crate::transport::net::body::SocketBody;
 use crate::transport::protocol::MEMORY_RETRY;
 use bytes::{Buf, BufMut, BytesMut};
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -36,7 +36,7 @@ impl<M: RaftMessage> MessageReceiver<M> {
     /// end. Until then it takes a permit from `room` for each byte.
     pub(crate) async fn receive(
         &mut self,
-        mut body: BodyReader<'_>,
+        mut body: SocketBody<'_>,
         room: &Semaphore,
     ) -> Result<M, ConnectionError> {
         let mut frame = BytesMut::zeroed(size_of::<u64>());
@@ -56,31 +56,32 @@ impl<M: RaftMessage> MessageReceiver<M> {
         self.receive_frame(&mut frame, &mut body).await
     }
 
-    /// Reads a message from a compressed body. The packs contain one frame of the `message` stream.
+    /// Reads a message from a compressed body. The sections contain one frame of the `message` stream.
     #[cfg(feature = "compression")]
-    pub(crate) async fn receive_packed(
+    pub(crate) async fn receive_compressed(
         &mut self,
-        mut body: BodyReader<'_>,
+        mut body: SocketBody<'_>,
     ) -> Result<M, ConnectionError> {
-        use crate::transport::PackError;
-        use crate::transport::protocol::compression::{Unpacker, charge_state};
+        use crate::transport::CompressionError;
+        use crate::transport::protocol::compression::{Decompressor, charge_state};
         // Wait for body data first, so that a request that sends only its head uses none of the memory budget.
-        let mut packs = body.next().await?.unwrap_or_default();
+        let mut sections = body.next().await?.unwrap_or_default();
         let _charge = charge_state(self.buffer.pool()).await?;
-        let mut unpacker = Unpacker::default();
-        let mut unpack = |packs: &mut &[u8], out: &mut BytesMut, bytes_max| {
-            let plain =
-                unpacker.next(packs, bytes_max).map_err(ConnectionError::InvalidCompression)?;
+        let mut decompressor = Decompressor::default();
+        let mut decompress = |sections: &mut &[u8], out: &mut BytesMut, bytes_max| {
+            let plain = decompressor
+                .next(sections, bytes_max)
+                .map_err(ConnectionError::InvalidCompression)?;
             out.extend_from_slice(plain);
             Ok(plain.len())
         };
-        let truncated = || ConnectionError::InvalidCompression(PackError::Truncated);
+        let truncated = || ConnectionError::InvalidCompression(CompressionError::Truncated);
         let message =
-            self.decode(&mut packs, &mut body, &mut unpack).await?.ok_or_else(truncated)?;
-        if fill(&mut packs, &mut body, &mut unpack, &mut BytesMut::new(), 1).await? {
+            self.decode(&mut sections, &mut body, &mut decompress).await?.ok_or_else(truncated)?;
+        if fill(&mut sections, &mut body, &mut decompress, &mut BytesMut::new(), 1).await? {
             return Err(ConnectionError::UnexpectedBytes);
         }
-        unpacker.is_between_packs().then_some(message).ok_or_else(truncated)
+        decompressor.is_between_sections().then_some(message).ok_or_else(truncated)
     }
 
     /// Reads a length and a message: first from `piece`, and then from `body`. The bytes after them stay in
@@ -92,7 +93,7 @@ impl<M: RaftMessage> MessageReceiver<M> {
     pub(crate) async fn receive_frame(
         &mut self,
         piece: &mut BytesMut,
-        body: &mut BodyReader<'_>,
+        body: &mut SocketBody<'_>,
     ) -> Result<M, ConnectionError> {
         let mut copy = |bytes: &mut &[u8], out: &mut BytesMut, bytes_max: usize| {
             let len = bytes.len().min(bytes_max);
@@ -110,7 +111,7 @@ impl<M: RaftMessage> MessageReceiver<M> {
     async fn decode(
         &mut self,
         piece: &mut BytesMut,
-        body: &mut BodyReader<'_>,
+        body: &mut SocketBody<'_>,
         convert: &mut Convert<'_>,
     ) -> Result<Option<M>, ConnectionError> {
         loop {
@@ -143,7 +144,7 @@ type Convert<'a> =
 /// Appends 1 to `bytes_max` bytes to `out`, from `piece` or else from `body`. Returns `false` at the end of the body.
 async fn fill(
     piece: &mut BytesMut,
-    body: &mut BodyReader<'_>,
+    body: &mut SocketBody<'_>,
     convert: &mut Convert<'_>,
     out: &mut BytesMut,
     bytes_max: usize,
@@ -167,7 +168,7 @@ async fn fill(
 
 /// Appends a chunked body to `frame`. Returns its length, and the room that it holds.
 async fn collect<'a>(
-    body: &mut BodyReader<'_>,
+    body: &mut SocketBody<'_>,
     frame: &mut BytesMut,
     bytes_max: u64,
     room: &'a Semaphore,
@@ -204,10 +205,10 @@ async fn a_compressed_body_must_end_with_its_message() {
         (11, b"", "Truncated"),
         (10, b"\x02\0\0\0\x01", "UnknownKind"),
     ] {
-        let packs = [&stored_prefix(len)[..], frame, after].concat();
-        for (first, rest) in (0..=packs.len()).map(|cut| packs.split_at(cut)) {
+        let sections = [&stored_prefix(len)[..], frame, after].concat();
+        for (first, rest) in (0..=sections.len()).map(|cut| sections.split_at(cut)) {
             let socket = tokio::io::join(std::io::Cursor::new(rest.to_vec()), tokio::io::sink());
-            let body = BodyReader {
+            let body = SocketBody {
                 socket: &mut (Box::new(socket) as BoxSocket),
                 unparsed: &mut first.into(),
                 body: &mut crate::http::Body::until_close(),
@@ -216,7 +217,8 @@ async fn a_compressed_body_must_end_with_its_message() {
                 ),
             };
             let mut receiver = MessageReceiver::new(CodecConfig::default(), Pool::default());
-            let received: Result<crate::raftpb::Message, _> = receiver.receive_packed(body).await;
+            let received: Result<crate::raftpb::Message, _> =
+                receiver.receive_compressed(body).await;
             assert!(format!("{received:?}").contains(expected), "{received:?}");
         }
     }

@@ -11,7 +11,7 @@ use crate::transport::context::TaskContext;
 use crate::transport::net::client::HttpClient;
 use crate::transport::net::first::{First, first};
 use crate::transport::net::progress::ProgressTimeout;
-use crate::transport::net::receipts::{Flow, POSTED_BYTES_MIN, Watch};
+use crate::transport::net::progress_reports::{Flow, POSTED_BYTES_MIN, ProgressWatch};
 use crate::transport::peer::Peer;
 use crate::transport::peer::contact::{Reporter, Role};
 use crate::transport::protocol::identity::Process;
@@ -35,7 +35,8 @@ use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
-const FORMAT: BatchFormat = BatchFormat { is_chunked: false, is_vectored: true, is_packed: false };
+const FORMAT: BatchFormat =
+    BatchFormat { is_chunked: false, is_vectored: true, is_compressed: false };
 
 /// How long an unused connection may be used again. etcd closes it after 5 s.
 const REUSE_MAX: Duration = Duration::from_secs(4);
@@ -54,12 +55,12 @@ impl<M: TransportMessage> PipelineWriter<M> {
     /// Opens the lane, so that its queue accepts messages.
     ///
     /// Returns `None` if the peer has no address, or if the queue is closed.
-    pub(crate) fn attach(&self) -> Option<Attached<M>> {
+    pub(crate) fn attach(&self) -> Option<OpenLane<M>> {
         let (context, peer, lane) = (self.context.clone(), self.peer.clone(), self.lane);
         let url = peer.contact().url()?;
         let wakes = peer.contact().wakes();
         let number = peer.pipeline(lane).attach(FORMAT, encoder(&context, &peer, &url))?;
-        Some(Attached {
+        Some(OpenLane {
             context,
             peer,
             lane,
@@ -76,7 +77,7 @@ impl<M: TransportMessage> PipelineWriter<M> {
     /// Sends messages until the lane is closed.
     ///
     /// `opened` delivers the lane if the caller has already opened it.
-    pub(crate) async fn run(self, opened: oneshot::Receiver<Attached<M>>) {
+    pub(crate) async fn run(self, opened: oneshot::Receiver<OpenLane<M>>) {
         let mut opened = opened.await.ok();
         let (queue, mut pause) = (self.peer.pipeline(self.lane), Duration::ZERO);
         loop {
@@ -191,7 +192,7 @@ impl<M: TransportMessage> PipelineWriter<M> {
 }
 
 /// A queue that accepts messages. Dropping this drops the messages that are not answered, and reports them.
-pub(crate) struct Attached<M: TransportMessage> {
+pub(crate) struct OpenLane<M: TransportMessage> {
     context: Arc<TaskContext<M>>,
     peer: Arc<Peer>,
     lane: PipelineLane,
@@ -210,7 +211,7 @@ pub(crate) struct Attached<M: TransportMessage> {
     process: Option<Process>,
 }
 
-impl<M: TransportMessage> Attached<M> {
+impl<M: TransportMessage> OpenLane<M> {
     fn queue(&self) -> &SendQueue {
         self.peer.pipeline(self.lane)
     }
@@ -309,11 +310,11 @@ impl<M: TransportMessage> Attached<M> {
             written?.map_err(ConnectionError::Io)?;
         }
         let mut progress = ProgressTimeout::new(config.timeouts.head);
-        let mut watch = Watch::new(Flow::Posted);
+        let mut watch = ProgressWatch::new(Flow::Posted);
         let is_large = batch.buffer().len() as u64 >= POSTED_BYTES_MIN;
         let response = poll_fn(|cx| {
             if is_large {
-                watch.check(&self.peer.receipts, &client.socket, &mut progress);
+                watch.check(&self.peer.progress, &client.socket, &mut progress);
             }
             if let Poll::Ready(timeout) = progress.poll_expired(cx) {
                 return Poll::Ready(Err(ConnectionError::ReadTimeout(timeout)));
@@ -403,7 +404,7 @@ fn poll_received(
     })
 }
 
-impl<M: TransportMessage> Drop for Attached<M> {
+impl<M: TransportMessage> Drop for OpenLane<M> {
     fn drop(&mut self) {
         let unanswered = self.batch.take();
         self.queue().end(self.number, unanswered);

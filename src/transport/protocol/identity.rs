@@ -107,7 +107,7 @@ impl Identity {
         process.into_iter().chain(self.has_groups.then_some((FRAMES, SHORT_FRAMES)))
     }
 
-    /// Returns the receiver for the header of a `POST`. Only groups need it, because their messages do not name the host.
+    /// Returns the receiver for the header of a `POST`. Only groups need it, because their messages do not name the member.
     pub(crate) fn posted_to(&self, to: MemberId) -> Option<MemberId> {
         self.has_groups.then_some(to)
     }

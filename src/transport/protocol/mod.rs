@@ -4,11 +4,11 @@
 pub(crate) mod compression;
 pub(crate) mod etcd_2;
 pub(crate) mod identity;
+pub(crate) mod reported_identity;
 pub(crate) mod request;
 pub(crate) mod response;
 #[cfg(feature = "secret")]
 pub(crate) mod secret;
-pub(crate) mod signature;
 pub(crate) mod snapshot_part;
 pub(crate) mod stream_codec;
 pub(crate) mod url;

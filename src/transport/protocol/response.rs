@@ -154,13 +154,13 @@ fn write_process(identity: &Identity, head: &mut String) {
 }
 
 /// Writes the response that opens a `msgapp` stream whose connection also carries the answers.
-pub(crate) fn write_duplex_head(identity: &Identity, is_packed: bool, out: &mut Vec<u8>) {
+pub(crate) fn write_duplex_head(identity: &Identity, is_compressed: bool, out: &mut Vec<u8>) {
     let mut head = format!(
         "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: {DUPLEX_PROTOCOL}\r\n\
          {CLUSTER_ID}: {}\r\n{SERVER_VERSION}: {}\r\n",
         identity.cluster_text, identity.version_text
     );
-    write_additions(identity, true, is_packed, &mut head);
+    write_additions(identity, true, is_compressed, &mut head);
     head.push_str("\r\n");
     out.extend_from_slice(head.as_bytes());
 }
@@ -170,7 +170,7 @@ pub(crate) fn write_stream_head(
     identity: &Identity,
     date: &str,
     names_urls: bool,
-    is_packed: bool,
+    is_compressed: bool,
     is_chunked: bool,
     closes: bool,
     out: &mut Vec<u8>,
@@ -180,7 +180,7 @@ pub(crate) fn write_stream_head(
         "HTTP/1.{minor} 200 OK\r\n{CLUSTER_ID}: {}\r\n{SERVER_VERSION}: {}\r\nDate: {date}\r\n",
         identity.cluster_text, identity.version_text
     );
-    write_additions(identity, names_urls, is_packed, &mut head);
+    write_additions(identity, names_urls, is_compressed, &mut head);
     if is_chunked {
         if closes {
             head.push_str("Connection: close\r\n");
@@ -192,8 +192,8 @@ pub(crate) fn write_stream_head(
 }
 
 /// Writes the headers of a stream that etcd does not have.
-fn write_additions(identity: &Identity, names_urls: bool, is_packed: bool, head: &mut String) {
-    if is_packed {
+fn write_additions(identity: &Identity, names_urls: bool, is_compressed: bool, head: &mut String) {
+    if is_compressed {
         let _ = write!(head, "{COMPRESSION}: {ZSTD}\r\n");
     }
     if let Some(dialect) = identity.dialect {

@@ -30,16 +30,7 @@ pub struct CallError {
 pub(crate) struct Texts {
     /// The application's id of the peer.
     pub(crate) peer: String,
-    pub(crate) circumstances: String,
-}
-
-impl CallError {
-    /// Returns a suffix for the text of `kind`, with the dialed address and both values of a differing setting.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn circumstances(&self) -> &str {
-        &self.texts.circumstances
-    }
+    pub(crate) dial_details: String,
 }
 
 /// What went wrong in a call.
@@ -91,8 +82,8 @@ impl From<ConnectionError> for CallErrorKind {
 
 impl fmt::Display for CallError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Texts { peer, circumstances } = &*self.texts;
-        write!(f, "call {:?} to member {peer} failed: {}{circumstances}", self.name, self.kind)
+        let Texts { peer, dial_details } = &*self.texts;
+        write!(f, "call {:?} to member {peer} failed: {}{dial_details}", self.name, self.kind)
     }
 }
 

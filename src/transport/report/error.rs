@@ -99,7 +99,7 @@ pub enum ConnectionError {
     /// The first MiB of each message does not count.
     ChunkedLimit(usize),
     /// The peer sent invalid bytes on a compressed stream.
-    InvalidCompression(crate::transport::PackError),
+    InvalidCompression(crate::transport::CompressionError),
     /// The two members have no secret in common.
     SecretMismatch,
     /// This member has a secret, and the peer has none. The peer's own requests get status 401.

@@ -69,7 +69,7 @@ pub(crate) enum Loudness {
 /// What the log adds to the event of a failure.
 #[derive(Clone, Copy, Default)]
 #[cfg_attr(not(feature = "tracing"), expect(dead_code, reason = "there is no log"))]
-pub(crate) struct Facts<'a> {
+pub(crate) struct LogDetails<'a> {
     /// The address that was dialed.
     pub(crate) address: Option<&'a dyn fmt::Display>,
     /// The member that a refused request claims to come from.
@@ -128,7 +128,7 @@ pub enum Event<'a> {
     ///
     /// If the peer leads, a raft with pre-vote need not wait for its election timeout. The evidence may be false,
     /// because a firewall or a proxy may refuse too. So first wait for one more heartbeat, and ignore the event if the
-    /// leader's leases rely on the timeouts of its followers. A host that hangs or vanishes causes no event.
+    /// leader's leases rely on the timeouts of its followers. A machine that hangs or vanishes causes no event.
     /// In a large cluster an idle peer has no streams, so it causes no event either.
     ///
     /// The event comes once for each of the two streams, after the last message of that stream.

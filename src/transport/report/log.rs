@@ -4,7 +4,7 @@
 //!
 //! The embedder installs the subscriber. The texts of the events are in `event.rs`.
 
-use super::event::{Facts, Loudness};
+use super::event::{LogDetails, Loudness};
 use super::names::MemberNames;
 use crate::MemberId;
 use crate::transport::{ConnectionError, Direction, Event, lock};
@@ -33,12 +33,12 @@ pub(crate) struct EventLog {
     /// Requests with the id of a connected member. Other refusals must not hide them.
     stolen_ids: LogLimit,
     /// The latest refusals that tend to repeat, and when each has last happened.
-    recent: Mutex<VecDeque<(Refusal, Instant)>>,
+    recent: Mutex<VecDeque<(RefusedRequest, Instant)>>,
     others: LogLimit,
 }
 
 /// A refused request: the sender's address, the sender's id, and the reason.
-type Refusal = (Option<IpAddr>, Option<MemberId>, String);
+type RefusedRequest = (Option<IpAddr>, Option<MemberId>, String);
 
 impl EventLog {
     pub(crate) fn new(names: MemberNames) -> Self {
@@ -53,11 +53,11 @@ impl EventLog {
     }
 
     /// Logs an event. Only a failure can be less loud than a warning.
-    pub(crate) fn log(&self, event: &Event<'_>, loudness: Loudness, facts: Facts<'_>) {
+    pub(crate) fn log(&self, event: &Event<'_>, loudness: Loudness, details: LogDetails<'_>) {
         let is_usual = loudness == Loudness::Usual;
         let _span = self.span.enter();
         let is_allowed = match event {
-            _ if self.repeats_refusal(event, facts) => false,
+            _ if self.repeats_refusal(event, details) => false,
             Event::Refused { status: Some(409), .. } => self.stolen_ids.allow(),
             Event::Refused { .. } | Event::NotAccepted { .. } => self.refusals.allow(),
             Event::Cleartext { .. } => self.refusals.allow(),
@@ -65,7 +65,7 @@ impl EventLog {
             Event::Lost { .. } | Event::Dropped { .. } | Event::Gone { .. } => true,
             _ => self.others.allow(),
         };
-        let (name, address) = (|peer| self.names.of(peer), facts.address.map(display));
+        let (name, address) = (|peer| self.names.of(peer), details.address.map(display));
         match failure(event) {
             _ if !is_allowed => {}
             Some((peer, ConnectionError::NotRaftwire)) if is_usual => {
@@ -77,18 +77,18 @@ impl EventLog {
             Some((peer, error)) if loudness == Loudness::Echo => {
                 info!(peer = %name(peer), address, %error, "another connection to a peer failed too");
             }
-            _ => write(event, &self.names, facts),
+            _ => write(event, &self.names, details),
         }
     }
 
     /// Whether the same refusal has happened within the last `PERIOD`.
     ///
     /// A process that was replaced, or that has a wrong setting, may keep dialing for hours.
-    fn repeats_refusal(&self, event: &Event<'_>, facts: Facts<'_>) -> bool {
+    fn repeats_refusal(&self, event: &Event<'_>, details: LogDetails<'_>) -> bool {
         let refusal = match *event {
             Event::Refused { from, status: Some(401 | 409 | 412), reason } => {
-                let difference = facts.difference.unwrap_or_default();
-                (from.map(|from| from.ip()), facts.sender, format!("{reason}{difference}"))
+                let difference = details.difference.unwrap_or_default();
+                (from.map(|from| from.ip()), details.sender, format!("{reason}{difference}"))
             }
             Event::NotAccepted { error } => (None, None, error.to_string()),
             _ => return false,
@@ -110,7 +110,11 @@ const fn failure<'a>(event: &Event<'a>) -> Option<(MemberId, &'a ConnectionError
     }
 }
 
-fn write(event: &Event<'_>, names: &MemberNames, Facts { address, sender, difference }: Facts<'_>) {
+fn write(
+    event: &Event<'_>,
+    names: &MemberNames,
+    LogDetails { address, sender, difference }: LogDetails<'_>,
+) {
     let name = |peer: &MemberId| display(names.of(*peer));
     let (address, sender) = (address.map(display), sender.as_ref().map(name));
     match event {
@@ -242,7 +246,7 @@ mod tests {
         tracing::subscriber::with_default(subscriber, || {
             let log = EventLog::new(MemberNames::default());
             let (peer, kind) = (MemberId(0xab), StreamKind::Message);
-            let log = |event: &Event<'_>| log.log(event, Loudness::Warning, Facts::default());
+            let log = |event: &Event<'_>| log.log(event, Loudness::Warning, LogDetails::default());
             log(&Event::Read { peer, kind });
             log(&Event::Failed { peer, kind, error: &ConnectionError::UnknownMember });
             log(&Event::Failed { peer, kind, error: &ConnectionError::Removed });
@@ -271,11 +275,11 @@ mod tests {
     }
 
     #[test]
-    fn a_host_with_wrong_settings_is_logged_once() {
+    fn a_member_with_wrong_settings_is_logged_once() {
         let log = EventLog::new(MemberNames::default());
         for (status, reason) in [(401, "secret"), (409, "id"), (412, "dialect")] {
             let event = Event::Refused { from: None, status: Some(status), reason };
-            let from = |id| Facts { sender: Some(MemberId(id)), ..Facts::default() };
+            let from = |id| LogDetails { sender: Some(MemberId(id)), ..LogDetails::default() };
             let repeats = [1, 2, 1].map(|id| log.repeats_refusal(&event, from(id)));
             assert_eq!(repeats, [false, false, true], "{status}");
         }

@@ -1,7 +1,7 @@
 //! Groups the message types into classes. Losses are reported by class, and the class decides which lane of
 //! a stream a message takes.
 //!
-//! `peer/ways.rs` chooses the stream, and `send/queue.rs` has the lanes.
+//! `peer/routing.rs` chooses the stream, and `send/queue.rs` has the lanes.
 
 use crate::raftpb::{MessageType, RaftMessage};
 use bytes::Bytes;

@@ -1,6 +1,7 @@
 //! Errors, events, statistics and the log.
 
 pub(crate) mod call_error;
+pub(crate) mod compression_error;
 pub(crate) mod drops;
 pub(crate) mod error;
 pub(crate) mod event;
@@ -12,7 +13,6 @@ pub(crate) mod log;
 pub(crate) mod measurements;
 pub(crate) mod message_class;
 pub(crate) mod names;
-pub(crate) mod pack_error;
 pub(crate) mod snapshot_counters;
 pub(crate) mod stats;
 pub(crate) mod status;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 /// Returns the text of a member's id. By default that is hex, as in etcd.
 #[derive(Clone, Default)]
-pub struct MemberNames(Option<Arc<Name>>);
+pub struct MemberNames(Option<Arc<NameFn>>);
 
-type Name = dyn Fn(MemberId) -> String + Send + Sync + RefUnwindSafe;
+type NameFn = dyn Fn(MemberId) -> String + Send + Sync + RefUnwindSafe;
 
 impl MemberNames {
     /// `name` must not call the transport, which may hold one of its locks.

@@ -64,9 +64,9 @@ pub(crate) struct BatchFormat {
     /// The socket supports vectored writes. Otherwise all payloads are copied, because one call per slice
     /// would cost more.
     pub(crate) is_vectored: bool,
-    /// The stream is compressed, so each chunk is a stored pack.
+    /// The stream is compressed, so each chunk is a stored section.
     #[cfg_attr(not(feature = "compression"), allow(dead_code, reason = "no stream is compressed"))]
-    pub(crate) is_packed: bool,
+    pub(crate) is_compressed: bool,
 }
 
 /// Encoded frames, in the order in which they were sent.
@@ -79,9 +79,9 @@ pub(crate) struct Batch {
     bytes_max: usize,
     /// The room for the chunk's size.
     chunk_size: Option<Later>,
-    /// The room for the prefix of the stored pack.
+    /// The room for the prefix of the stored section.
     #[cfg(feature = "compression")]
-    pack_prefix: Option<Later>,
+    section_prefix: Option<Later>,
     /// Payloads of this length and more are queued by reference. The second value applies while the writer is
     /// behind, and the first value otherwise.
     refer_bytes_min: [usize; 2],
@@ -128,7 +128,7 @@ impl Batch {
         self.chunk_size = format.is_chunked.then(|| self.buffer.put_later(CHUNK_HEAD_BYTES_MAX));
         #[cfg(feature = "compression")]
         {
-            self.pack_prefix = format.is_packed.then(|| self.buffer.put_later(PREFIX_BYTES));
+            self.section_prefix = format.is_compressed.then(|| self.buffer.put_later(PREFIX_BYTES));
         }
         self.refer_bytes_min = match format.is_vectored {
             true => [SHARE_BYTES_MIN, REFER_BYTES_MIN],
@@ -206,7 +206,7 @@ impl Batch {
         };
         let len = self.bytes;
         #[cfg(feature = "compression")]
-        let len = self.pack_prefix.take().map_or(len, |prefix| {
+        let len = self.section_prefix.take().map_or(len, |prefix| {
             self.buffer.fill(prefix, &stored_prefix(len));
             PREFIX_BYTES + len
         });

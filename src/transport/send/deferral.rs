@@ -8,7 +8,7 @@
 //!
 //! This file holds no message. The appends wait in their queue; see `queue/locked.rs`.
 
-use crate::transport::net::alarm::Alarm;
+use crate::transport::net::timer::LazyTimer;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -66,7 +66,7 @@ impl Commits {
 #[non_exhaustive]
 pub struct Deferral {
     due: Option<Instant>,
-    alarm: Alarm,
+    timer: LazyTimer,
     pause: Duration,
     paused_until: Option<Instant>,
 }
@@ -101,7 +101,7 @@ impl Deferral {
     #[inline]
     pub fn poll(&mut self, commits: impl FnOnce() -> Commits, cx: &mut Context<'_>) -> Poll<()> {
         if let Some(due) = self.due {
-            ready!(self.alarm.poll(due, cx));
+            ready!(self.timer.poll(due, cx));
             self.end(due, &commits());
         }
         Poll::Ready(())

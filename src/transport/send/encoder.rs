@@ -57,7 +57,7 @@ impl Encoder {
         }
     }
 
-    /// Encodes a link heartbeat, which may be a receipt. `TransportConfig::check` refuses limits that are too low for it.
+    /// Encodes a link heartbeat, which may be a progress report. `TransportConfig::check` refuses limits that are too low for it.
     pub(super) fn encode_heartbeat(&mut self, head: Head, queue: &mut WriteQueue) {
         let heartbeat: Message = Parts::plain(head, Vec::new(), None);
         match self {
@@ -77,7 +77,7 @@ impl Encoder {
             Self::MsgAppV2(encoder) => encoder.encode(message, queue).map(drop),
             Self::Message(encoder) => encoder.encode(message, queue).map(drop),
             Self::Etcd2(encoder) => encoder.encode(message, queue).map(drop),
-            // The receiver would take it for a receipt. Without groups, no peer has the id 0.
+            // The receiver would take it for a progress report. Without groups, no peer has the id 0.
             Self::Groups(_)
                 if message.head().is_link_heartbeat() && !is_bare_link_heartbeat(message) =>
             {
@@ -141,7 +141,7 @@ mod tests {
     use crate::transport::StreamKind;
 
     #[test]
-    fn refuses_a_heartbeat_that_the_peer_would_take_for_a_receipt() {
+    fn refuses_a_heartbeat_that_the_peer_would_take_for_a_progress_report() {
         let codec = StreamCodec::Groups(StreamKind::Message);
         let (mut encoder, mut queue) =
             (Encoder::stream(codec, CodecConfig::default()), WriteQueue::new());
@@ -150,7 +150,7 @@ mod tests {
         let error = encoder.encode(GroupId(9), &heartbeat, &mut queue).unwrap_err();
         assert_eq!((error.kind, queue.len()), (EncodeErrorKind::NoIds, 0));
         encoder.encode_heartbeat(head, &mut queue);
-        assert!(queue.len() > 1, "a receipt has its fields");
+        assert!(queue.len() > 1, "a report has its fields");
     }
 
     #[test]

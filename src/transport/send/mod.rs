@@ -8,16 +8,16 @@
 //! Transport::send_snapshot ──▶ SnapshotRequest ──▶ a connection for this snapshot only
 //! ```
 //!
-//! `peer/ways.rs` chooses the way of a message, and `pipeline` and `snapshots` have the tasks that post.
+//! `peer/routing.rs` chooses the connection for a message, and `pipeline` and `snapshots` have the tasks that post.
 
 pub(crate) mod batch;
+#[cfg(feature = "compression")]
+mod compression;
 pub(crate) mod deferral;
 pub(crate) mod encoder;
 mod joined;
 pub(crate) mod lane;
 mod losses;
-#[cfg(feature = "compression")]
-mod packing;
 pub(crate) mod queue;
 mod shares;
 mod slices;
@@ -25,5 +25,5 @@ pub(crate) mod writer;
 
 pub(crate) use encoder::Encoder;
 pub(crate) use lane::PipelineLane;
-pub(crate) use queue::{Close, Locked, SendQueue, Sending};
-pub(crate) use writer::{Carriage, StreamWriter};
+pub(crate) use queue::{Close, LockedQueue, SendQueue, Sending};
+pub(crate) use writer::{StreamFraming, StreamWriter};

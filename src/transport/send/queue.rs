@@ -17,7 +17,7 @@
 mod connection;
 mod locked;
 
-pub(crate) use locked::Locked;
+pub(crate) use locked::LockedQueue;
 
 use super::batch::{After, BATCH_BYTES_MAX, Batch, BatchFormat};
 use super::encoder::Encoder;
@@ -76,12 +76,12 @@ pub(crate) struct SendQueue {
     /// Whether a burst has queued a message. The flag changes only under the lock, but the end of a burst reads it without
     /// locking.
     owes_wake: AtomicBool,
-    state: Mutex<State>,
+    state: Mutex<QueueState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
-    connection: Option<Connection>,
+struct QueueState {
+    connection: Option<AttachedConnection>,
     /// How many connections were ever attached.
     connections: u64,
     /// Set if the last connection ended because the peer was silent for this long.
@@ -105,7 +105,7 @@ struct State {
 
 /// The connection to which the stream is written.
 #[derive(Debug)]
-struct Connection {
+struct AttachedConnection {
     number: u64,
     encoder: Encoder,
     format: BatchFormat,
@@ -117,7 +117,7 @@ struct Connection {
     deferral: Deferral,
 }
 
-impl Connection {
+impl AttachedConnection {
     /// If the writer is idle, marks it busy and returns its waker.
     #[inline]
     fn idle_writer(&mut self) -> Option<Waker> {
@@ -226,7 +226,7 @@ impl SendQueue {
     }
 
     #[inline]
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, QueueState> {
         self.state.lock().unwrap_or_else(|poisoned| {
             // The embedder's message type panicked while it was encoded. Its incomplete frame must not be
             // written, so the connection ends.
@@ -258,7 +258,7 @@ impl SendQueue {
         self.owes_wake.store(false, Ordering::Relaxed);
         let has_batches = state.lanes.iter().any(|lane| !lane.batches.is_empty());
         let connection = state.connection.as_mut().filter(|_| has_batches);
-        let waker = connection.and_then(Connection::idle_writer);
+        let waker = connection.and_then(AttachedConnection::idle_writer);
         drop(guard);
         wake(waker);
     }
@@ -325,11 +325,11 @@ impl SendQueue {
     }
 
     /// Returns a batch with one link heartbeat. Returns `None` if messages wait, because they replace the
-    /// heartbeat. They do not replace a `receipt`.
+    /// heartbeat. They do not replace a progress `report`.
     ///
     /// The writer calls this at each heartbeat tick. It also frees batches that were not needed since the
     /// last tick.
-    pub(crate) fn heartbeat(&self, number: u64, receipt: Option<Head>) -> Option<TakenBatch> {
+    pub(crate) fn heartbeat(&self, number: u64, report: Option<Head>) -> Option<TakenBatch> {
         let mut guard = self.state();
         let state = &mut *guard;
         let is_idle = state.spare_min == state.spare.len();
@@ -345,12 +345,12 @@ impl SendQueue {
             state.connection.as_mut().filter(|connection| connection.number == number)?;
         // The writer is idle although messages wait if they wait for others.
         let is_busy = !connection.is_idle && state.lanes.iter().any(|it| !it.batches.is_empty());
-        if is_busy && receipt.is_none() {
+        if is_busy && report.is_none() {
             return None;
         }
         let mut batch = state.spare.pop().unwrap_or_default();
         batch.start(connection.format, BATCH_BYTES_MAX);
-        let head = receipt.unwrap_or_else(Head::link_heartbeat);
+        let head = report.unwrap_or_else(Head::link_heartbeat);
         batch.put_heartbeat(|queue| connection.encoder.encode_heartbeat(head, queue));
         if batch.bytes() == 0 {
             recycle(&mut state.spare, batch);
@@ -422,7 +422,7 @@ impl Lane {
     }
 }
 
-impl State {
+impl QueueState {
     /// Counts a batch as written or lost, and notifies flushes that waited for it.
     fn finish_batch(&mut self, lane: usize, batch: &Batch) {
         // A link heartbeat may overtake messages that wait for others.

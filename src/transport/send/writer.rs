@@ -8,16 +8,18 @@
 //! Source: etcd 3.7.4, `rafthttp/stream.go:159-308` (`streamWriter.run`). Line 168 has the period of link heartbeats.
 
 use super::batch::{Batch, BatchFormat};
+#[cfg(feature = "compression")]
+use super::compression::BatchCompressor;
 use super::encoder::Encoder;
 use super::joined::Joined;
-#[cfg(feature = "compression")]
-use super::packing::Packing;
 use super::queue::{Next, SendQueue, TakenBatch};
 use super::slices::with_slices;
 use crate::http::LAST_CHUNK;
-use crate::transport::net::alarm::Ticks;
 use crate::transport::net::progress::ProgressTimeout;
-use crate::transport::net::receipts::{Flow, Issuer, Receipts, Watch};
+use crate::transport::net::progress_reports::{
+    Flow, PeerProgress, ProgressReporter, ProgressWatch,
+};
+use crate::transport::net::timer::Ticks;
 use crate::transport::report::stats::StreamCounters;
 use crate::transport::{BoxSocket, ConnectionError, StreamKind, Timeouts};
 use bytes::Buf;
@@ -34,15 +36,15 @@ const CALLS_PER_POLL: u32 = 4;
 
 /// How a connection carries a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Carriage {
+pub(crate) enum StreamFraming {
     /// As the body of a response.
     Chunked,
     /// As the body of a response to HTTP/1.0, which has no chunks.
     UntilClose,
     /// As the appends on a duplex connection.
-    Appends,
-    /// As the answers on a duplex connection. Their only link heartbeats are receipts.
-    Answers,
+    DuplexAppends,
+    /// As the answers on a duplex connection. Their only link heartbeats are progress reports.
+    DuplexAnswers,
 }
 
 /// Writes the batches of a queue to a socket.
@@ -53,7 +55,7 @@ pub(crate) struct StreamWriter<'a> {
     on_written: &'a (dyn Fn(usize) + Sync),
     /// The number of the connection.
     number: u64,
-    carriage: Carriage,
+    framing: StreamFraming,
     /// The batch that is being written.
     current: Option<TakenBatch>,
     /// The result of a write that [`tick`](Self::tick) has made. The writer handles it in its next poll.
@@ -61,7 +63,7 @@ pub(crate) struct StreamWriter<'a> {
     /// `None` if the socket is not TCP. TLS copies the slices anyway.
     joined: Option<Joined>,
     #[cfg(feature = "compression")]
-    packing: Option<Box<Packing>>,
+    compression: Option<Box<BatchCompressor>>,
     /// A part of `current` is written, and the rest is not.
     is_within_batch: bool,
     /// The socket has not accepted the whole `current` at once.
@@ -73,11 +75,11 @@ pub(crate) struct StreamWriter<'a> {
     timeout: ProgressTimeout,
     /// The timeout has to begin again, because nothing was waiting or the socket has accepted bytes.
     has_progressed: bool,
-    receipts: &'a Receipts,
-    /// Follows the peer's receipts for this stream.
-    watch: Watch,
-    /// Set if this stream carries the receipts of this member.
-    issuer: Option<Issuer>,
+    progress: &'a PeerProgress,
+    /// Follows the peer's progress reports for this stream.
+    watch: ProgressWatch,
+    /// Set if this stream carries the progress reports of this member.
+    reporter: Option<ProgressReporter>,
 }
 
 impl<'a> StreamWriter<'a> {
@@ -90,23 +92,24 @@ impl<'a> StreamWriter<'a> {
         encoder: Encoder,
         counters: &'a StreamCounters,
         timeouts: &Timeouts,
-        carriage: Carriage,
-        is_packed: bool,
+        framing: StreamFraming,
+        is_compressed: bool,
         on_written: &'a (dyn Fn(usize) + Sync),
-        receipts: &'a Receipts,
+        progress: &'a PeerProgress,
     ) -> Option<Self> {
-        let is_chunked = carriage != Carriage::UntilClose;
-        let format = BatchFormat { is_chunked, is_vectored: socket.is_write_vectored(), is_packed };
+        let is_chunked = framing != StreamFraming::UntilClose;
+        let format =
+            BatchFormat { is_chunked, is_vectored: socket.is_write_vectored(), is_compressed };
         let number = queue.attach(format, encoder)?;
         Some(Self {
             number,
             joined: (**socket).as_tcp().map(|_| Joined::default()),
             #[cfg(feature = "compression")]
-            packing: is_packed.then(|| Box::new(Packing::new())),
+            compression: is_compressed.then(|| Box::new(BatchCompressor::new())),
             queue,
             counters,
             on_written,
-            carriage,
+            framing,
             current: None,
             tried: None,
             is_within_batch: false,
@@ -115,19 +118,20 @@ impl<'a> StreamWriter<'a> {
             heartbeats: Ticks::new(timeouts.heartbeat),
             timeout: ProgressTimeout::new(timeouts.write),
             has_progressed: true,
-            receipts,
-            watch: Watch::new(Flow::Messages),
-            issuer: (carriage == Carriage::Answers).then(|| Issuer::new(receipts, false)),
+            progress,
+            watch: ProgressWatch::new(Flow::Messages),
+            reporter: (framing == StreamFraming::DuplexAnswers)
+                .then(|| ProgressReporter::new(progress, false)),
         })
     }
 
-    /// Tells the writer which stream the peer has opened, and whether that peer understands receipts.
+    /// Tells the writer which stream the peer has opened, and whether that peer understands progress reports.
     pub(crate) fn of_stream(mut self, kind: StreamKind, is_raftwire: bool) -> Self {
-        self.watch = Watch::new(kind.into());
+        self.watch = ProgressWatch::new(kind.into());
         match kind {
-            StreamKind::MsgApp => self.receipts.begin_appends(self.counters.written_bytes()),
+            StreamKind::MsgApp => self.progress.begin_appends(self.counters.written_bytes()),
             StreamKind::Message => {
-                self.issuer = is_raftwire.then(|| Issuer::new(self.receipts, true))
+                self.reporter = is_raftwire.then(|| ProgressReporter::new(self.progress, true))
             }
         }
         self
@@ -180,11 +184,11 @@ impl<'a> StreamWriter<'a> {
 
     /// Ends the HTTP body and closes the connection. An error means that the peer is gone.
     async fn end_body(&self, socket: &mut BoxSocket) {
-        if self.carriage != Carriage::UntilClose {
+        if self.framing != StreamFraming::UntilClose {
             let _ = socket.write_all(LAST_CHUNK).await;
         }
         let _ = socket.shutdown().await;
-        if let Carriage::Appends | Carriage::Answers = self.carriage {
+        if let StreamFraming::DuplexAppends | StreamFraming::DuplexAnswers = self.framing {
             // A byte that arrives after the close would reset the connection, and discard what is not sent yet.
             let _ = copy(socket, &mut sink()).await;
         }
@@ -203,7 +207,7 @@ impl<'a> StreamWriter<'a> {
         if std::mem::take(&mut self.has_progressed) {
             self.timeout.progress();
         } else {
-            self.watch.check(self.receipts, socket, &mut self.timeout);
+            self.watch.check(self.progress, socket, &mut self.timeout);
         }
         self.timeout.poll_expired(cx).map(ConnectionError::WriteTimeout)
     }
@@ -211,19 +215,19 @@ impl<'a> StreamWriter<'a> {
     /// Runs once in each heartbeat period.
     #[cold]
     fn tick(&mut self, socket: &BoxSocket) {
-        self.watch.check(self.receipts, socket, &mut self.timeout);
+        self.watch.check(self.progress, socket, &mut self.timeout);
         if let Some(joined) = &mut self.joined {
             joined.free_if_unused();
         }
         match (&mut self.current, (**socket).as_tcp()) {
             (None, _) => {
-                let receipt = self.issuer.as_mut().and_then(|it| it.next(self.receipts));
-                if receipt.is_some() || self.carriage != Carriage::Answers {
-                    self.current = self.queue.heartbeat(self.number, receipt);
+                let report = self.reporter.as_mut().and_then(|it| it.next(self.progress));
+                if report.is_some() || self.framing != StreamFraming::DuplexAnswers {
+                    self.current = self.queue.heartbeat(self.number, report);
                 }
             }
             // Linux wakes the writer only when a third of the buffer is free, but accepts bytes much earlier.
-            // etcd sends no receipts, so an accepted write is the only sign of progress.
+            // etcd sends no progress reports, so an accepted write is the only sign of progress.
             (Some(TakenBatch { batch, .. }), Some(socket))
                 if self.is_blocked && self.tried.is_none() =>
             {
@@ -278,10 +282,10 @@ impl<'a> StreamWriter<'a> {
                         // A plain TCP socket has no buffer of its own to flush.
                         (self.has_progressed, self.needs_flush) = (true, self.joined.is_none());
                         #[cfg(feature = "compression")]
-                        if let Some(packing) = &mut self.packing
+                        if let Some(compression) = &mut self.compression
                             && batch.buffer().is_empty()
                         {
-                            packing.refill(batch.buffer())?;
+                            compression.refill(batch.buffer())?;
                         }
                         self.is_within_batch = !batch.buffer().is_empty();
                     }
@@ -304,8 +308,10 @@ impl<'a> StreamWriter<'a> {
                 Next::Write(batch) => {
                     self.current = Some(batch);
                     #[cfg(feature = "compression")]
-                    if let (Some(packing), Some(taken)) = (&mut self.packing, &mut self.current) {
-                        packing.begin(&mut taken.batch)?;
+                    if let (Some(compression), Some(taken)) =
+                        (&mut self.compression, &mut self.current)
+                    {
+                        compression.begin(&mut taken.batch)?;
                     }
                 }
                 Next::Wait if self.needs_flush => {

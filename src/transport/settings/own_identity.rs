@@ -1,9 +1,9 @@
 //! Derives from the settings how this member identifies itself, and how another member differs from it.
 
 use crate::transport::protocol::identity::Identity;
+use crate::transport::protocol::reported_identity::ReportedIdentity;
 #[cfg(feature = "secret")]
 use crate::transport::protocol::secret::Keyring;
-use crate::transport::protocol::signature::Signature;
 use crate::transport::{ConnectionError, TransportConfig};
 use crate::{ClusterId, MemberId};
 use std::hash::{BuildHasher, RandomState};
@@ -31,7 +31,7 @@ impl Identity {
     }
 }
 
-impl Signature {
+impl ReportedIdentity {
     /// If `error` reports a mismatch, returns a text with the other member's value and ours. `expected` is the member that was dialed.
     pub(crate) fn difference(
         &self,

@@ -72,15 +72,14 @@ impl Acceptor {
         self.filter_until(socket, pending()).await
     }
 
-    /// If `impatience` resolves before the owner is known, the connection goes to the application.
+    /// If `deadline` resolves before the owner is known, the connection goes to the application.
     pub(super) async fn filter_until(
         &self,
         socket: TcpStream,
-        impatience: impl Future<Output = ()>,
+        deadline: impl Future<Output = ()>,
     ) -> Option<TcpStream> {
         let owner = timeout(self.config.timeouts.head, self.find_owner(&socket));
-        let First::Left(Ok(Ok(Owner::Transport { has_tls }))) = first(owner, impatience).await
-        else {
+        let First::Left(Ok(Ok(Owner::Transport { has_tls }))) = first(owner, deadline).await else {
             return Some(socket);
         };
         // A peer that must use TLS gets an alert from the handshake, which tells it so.

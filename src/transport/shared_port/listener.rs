@@ -3,7 +3,7 @@
 //! `acceptor.rs` passes the other connections to the transport.
 
 use super::Acceptor;
-use super::lobby::{Lobby, Seat, can_spare_file};
+use super::pending::{PendingConnections, PendingGuard, can_spare_file};
 use crate::transport::accept::{ERROR_PAUSE, concerns_one_connection};
 use crate::transport::{Transport, TransportMessage};
 use std::future::poll_fn;
@@ -21,7 +21,7 @@ use tokio::time::sleep;
 /// How many connections may wait for the application. Linux has the same limit for a listener.
 const BACKLOG: usize = 4096;
 
-type Accepted = (TcpStream, SocketAddr);
+type AcceptedTcp = (TcpStream, SocketAddr);
 
 /// The application's part of a port that it shares with the transport. [`Transport::share`] creates it.
 ///
@@ -44,7 +44,7 @@ type Accepted = (TcpStream, SocketAddr);
 pub struct SharedListener {
     /// The task has a weak reference, so that the port closes without waiting for the task.
     listener: Arc<TcpListener>,
-    accepted: mpsc::Receiver<(Accepted, Seat)>,
+    accepted: mpsc::Receiver<(AcceptedTcp, PendingGuard)>,
     task: AbortHandle,
 }
 
@@ -68,23 +68,23 @@ impl<M: TransportMessage> Transport<M> {
 async fn accept_all(
     listener: Weak<TcpListener>,
     acceptor: Acceptor,
-    sender: mpsc::Sender<(Accepted, Seat)>,
+    sender: mpsc::Sender<(AcceptedTcp, PendingGuard)>,
 ) {
-    let (mut undecided, lobby) = (JoinSet::new(), Arc::<Lobby>::default());
+    let (mut undecided, waiting) = (JoinSet::new(), Arc::<PendingConnections>::default());
     loop {
-        let has_room = |seats| listener.upgrade().is_some_and(|it| can_spare_file(&*it, seats));
-        lobby.wait_for_room(has_room).await;
+        let has_room = |count| listener.upgrade().is_some_and(|it| can_spare_file(&*it, count));
+        waiting.wait_for_room(has_room).await;
         // Without the listener, this task is about to be aborted.
         match poll_fn(|cx| listener.upgrade().map_or(Poll::Pending, |it| it.poll_accept(cx))).await
         {
             Ok((socket, from)) => {
                 while undecided.try_join_next().is_some() {}
-                let (acceptor, sender, seat) = (acceptor.clone(), sender.clone(), lobby.enter());
+                let (acceptor, sender, guard) = (acceptor.clone(), sender.clone(), waiting.enter());
                 undecided.spawn(async move {
-                    if let Some(socket) = acceptor.filter_until(socket, seat.impatience()).await {
+                    if let Some(socket) = acceptor.filter_until(socket, guard.deadline()).await {
                         // tonic sets this by default, but only on a listener that it has bound itself.
                         let _ = socket.set_nodelay(true);
-                        let _ = sender.try_send(((socket, from), seat));
+                        let _ = sender.try_send(((socket, from), guard));
                     }
                 });
             }
@@ -138,7 +138,7 @@ impl axum::serve::Listener for SharedListener {
     type Io = TcpStream;
     type Addr = SocketAddr;
 
-    async fn accept(&mut self) -> Accepted {
+    async fn accept(&mut self) -> AcceptedTcp {
         match self.accepted.recv().await {
             Some((accepted, _)) => accepted,
             // axum's listeners have no way to end.

@@ -6,12 +6,12 @@
 //! ```
 //!
 //! The acceptor looks at the first bytes of a connection, and leaves them in the socket. So both sides get a plain `TcpStream`,
-//! and each makes its own TLS handshake. `owner.rs` interprets the bytes. `lobby.rs` limits the connections that wait.
+//! and each makes its own TLS handshake. `owner.rs` interprets the bytes. `pending.rs` limits the connections that wait.
 
 mod acceptor;
 mod listener;
-mod lobby;
 mod owner;
+mod pending;
 
 pub use acceptor::Acceptor;
 pub use listener::SharedListener;

@@ -10,7 +10,7 @@ use crate::http::{Body, BodyError, BodyErrorKind};
 use crate::raftpb::MessageType;
 use crate::transport::context::TaskContext;
 use crate::transport::handler::snapshot_reader::SnapshotReader;
-use crate::transport::net::body::{BodyReader, BodyTimeout};
+use crate::transport::net::body::{BodyTimeout, SocketBody};
 use crate::transport::net::first::{First, first};
 use crate::transport::pipeline::delivery::{CODEC_LIMITS, Origin, explain_undecodable};
 use crate::transport::pipeline::receiver::MessageReceiver;
@@ -98,7 +98,7 @@ async fn save_and_deliver<M: TransportMessage>(
     incoming: Incoming<'_>,
     counters: &Arc<SnapshotCounters>,
 ) -> Result<(), HttpResponse> {
-    let body = BodyReader {
+    let body = SocketBody {
         socket: incoming.socket,
         unparsed: incoming.unparsed,
         body: incoming.body,
@@ -122,7 +122,7 @@ async fn save_and_deliver<M: TransportMessage>(
 async fn receive_envelope<M: TransportMessage>(
     context: &TaskContext<M>,
     origin: Origin,
-    mut body: BodyReader<'_>,
+    mut body: SocketBody<'_>,
 ) -> Result<(M, BytesMut), HttpResponse> {
     let mut codec = context.config.codec.clone();
     let bytes_max = context.config.snapshot_limits.message_bytes_max;

@@ -14,12 +14,12 @@
 use super::receive::{self, Incoming};
 use crate::http::{Body, Headers};
 use crate::transport::context::TaskContext;
-use crate::transport::context::parted_snapshots::{Input, Key, Parted, stopped};
-use crate::transport::net::body::BodyReader;
+use crate::transport::context::parted_snapshots::{ArrivedParts, Parted, SnapshotKey, stopped};
+use crate::transport::net::body::SocketBody;
 use crate::transport::net::first::{First, first};
 use crate::transport::pipeline::delivery::Origin;
 #[cfg(feature = "compression")]
-use crate::transport::protocol::compression::unpack_part;
+use crate::transport::protocol::compression::decompress_part;
 use crate::transport::protocol::response::HttpResponse;
 use crate::transport::protocol::snapshot_part::{
     BUSY, DAMAGED, PART_BYTES_MAX, PartHead, PartKind, WAITS, WINDOW_PARTS,
@@ -51,7 +51,7 @@ pub(crate) async fn answer<M: TransportMessage>(
     origin: Origin,
     kind: PartKind,
     headers: &Headers,
-    mut body: BodyReader<'_>,
+    mut body: SocketBody<'_>,
 ) -> Result<(), HttpResponse> {
     let head = PartHead::read(headers)
         .ok_or_else(|| HttpResponse::error(400, "invalid snapshot header"))?;
@@ -81,7 +81,7 @@ pub(crate) async fn answer<M: TransportMessage>(
     #[cfg(feature = "compression")]
     let bytes = if context.identity.compresses_with(headers) {
         let damaged = || HttpResponse::error(DAMAGED, "invalid compressed part");
-        unpack_part(&bytes).ok_or_else(damaged)?.into()
+        decompress_part(&bytes).ok_or_else(damaged)?.into()
     } else {
         bytes
     };
@@ -110,17 +110,17 @@ pub(crate) fn waits<M>(context: &TaskContext<M>, headers: &Headers) -> bool {
 fn open<M: TransportMessage>(
     context: &Arc<TaskContext<M>>,
     origin: Origin,
-    key: Key,
+    key: SnapshotKey,
     waits: bool,
 ) -> Result<(), HttpResponse> {
     let permit = receive::admit(context, origin)?;
     let (parts, waiting) = mpsc::channel(WAITING_PARTS + WINDOW_PARTS);
     let (has_ended, requests) = watch::channel(false);
     let (finish, outcome) = watch::channel(None);
-    let input = Input { bytes: 0, checksum: 0, parts }.into();
+    let input = ArrivedParts { bytes: 0, checksum: 0, parts }.into();
     context.parted_snapshots.insert(key, Parted { input, waits, has_ended, outcome });
     let shared = context.clone();
-    (context.starter.task)(Box::pin(async move {
+    (context.spawner.task)(Box::pin(async move {
         let joined = JoinedParts { waiting, current: Bytes::new(), has_ended: false };
         let timeouts = &shared.config.timeouts;
         // A sender needs up to four read timeouts to notice that its connection is dead.

@@ -8,8 +8,8 @@ use crate::transport::context::TaskContext;
 use crate::transport::handler::snapshot_body::Source;
 use crate::transport::net::client::HttpClient;
 use crate::transport::peer::Peer;
-use crate::transport::peer::snapshot_places::Place;
-use crate::transport::report::event::Facts;
+use crate::transport::peer::snapshot_places::SnapshotPlace;
+use crate::transport::report::event::LogDetails;
 use crate::transport::{
     ConnectionError, Event, SendError, SnapshotBody, TransportConfig, TransportMessage,
 };
@@ -60,7 +60,7 @@ pub(crate) struct SnapshotRequest {
     /// The length of the message, and the message.
     envelope: WriteQueue,
     body: SnapshotBody,
-    place: Place,
+    place: SnapshotPlace,
     cancel: Arc<Notify>,
     outcome: watch::Sender<Option<Result<(), Arc<ConnectionError>>>>,
 }
@@ -101,7 +101,7 @@ impl SnapshotRequest {
         context: Arc<TaskContext<M>>,
     ) -> impl Future<Output = ()> + Send + 'static {
         let Self { peer, group, envelope, body, place, cancel, outcome } = self;
-        let report = Report {
+        let report = OutcomeGuard {
             context: context.clone(),
             peer: peer.id,
             group,
@@ -133,9 +133,11 @@ impl SnapshotRequest {
                     drop(transfer);
                     // The log names an address only if the peer has just one. Otherwise it is unknown which one has failed.
                     let url = <[_; 1]>::try_from(peer.contact().urls()).ok().map(|[only]| only);
-                    let facts =
-                        Facts { address: url.as_ref().map(|it| it as _), ..Facts::default() };
-                    context.emit_with(&Event::NotPosted { peer: peer.id, error }, facts);
+                    let details = LogDetails {
+                        address: url.as_ref().map(|it| it as _),
+                        ..LogDetails::default()
+                    };
+                    context.emit_with(&Event::NotPosted { peer: peer.id, error }, details);
                 }
             }
             // Otherwise the peer would wait for the next part.
@@ -230,15 +232,15 @@ async fn checking_cuts<T>(sending: impl Future<Output = T>) -> T {
 }
 
 /// Reports the outcome of a snapshot to the handler when it is dropped.
-struct Report<M: 'static> {
+struct OutcomeGuard<M: 'static> {
     context: Arc<TaskContext<M>>,
     peer: MemberId,
     group: GroupId,
-    place: Option<Place>,
+    place: Option<SnapshotPlace>,
     is_written: bool,
 }
 
-impl<M: 'static> Drop for Report<M> {
+impl<M: 'static> Drop for OutcomeGuard<M> {
     fn drop(&mut self) {
         // The handler may send the next snapshot at once.
         self.place = None;

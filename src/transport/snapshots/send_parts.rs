@@ -14,7 +14,7 @@ use crate::buf::WriteQueue;
 use crate::http::{HeadLimits, ResponseHead};
 use crate::transport::net::client::HttpClient;
 #[cfg(feature = "compression")]
-use crate::transport::protocol::compression::PartPacker;
+use crate::transport::protocol::compression::PartCompressor;
 use crate::transport::protocol::identity::Process;
 use crate::transport::protocol::request::{
     check_post_response, part_head, with_compression, with_header,
@@ -44,7 +44,7 @@ pub(super) struct Opened {
     pub(super) process: Option<Process>,
     /// Set if both members compress.
     #[cfg(feature = "compression")]
-    packer: Option<PartPacker>,
+    compressor: Option<PartCompressor>,
 }
 
 /// Announces a snapshot. Returns `None` if parts cannot be sent.
@@ -74,7 +74,10 @@ pub(super) async fn open<M: TransportMessage>(
         waits: waits && response.headers.get(WAITS).is_some(),
         process: Process::of(&response.headers),
         #[cfg(feature = "compression")]
-        packer: context.identity.compresses_with(&response.headers).then(PartPacker::default),
+        compressor: context
+            .identity
+            .compresses_with(&response.headers)
+            .then(PartCompressor::default),
     }))
 }
 
@@ -114,21 +117,21 @@ pub(super) async fn send<M: TransportMessage>(
         reading_since: None,
         broken_since: None,
         #[cfg(feature = "compression")]
-        packer: opened.packer,
+        compressor: opened.compressor,
     };
     let mut client = Ok(opened.client);
     loop {
         let failure = match client {
             Ok(client) => {
                 let sent = peer.until_moved(&url, sender.send_on(client, &url)).await;
-                sent.unwrap_or_else(|moved| Err(Failure::Broken(moved)))
+                sent.unwrap_or_else(|moved| Err(Interruption::Broken(moved)))
             }
-            Err(error) => Err(Failure::Broken(error)),
+            Err(error) => Err(Interruption::Broken(error)),
         };
         let error = match failure {
             Ok(()) => return Ok(sender.offset.saturating_sub(envelope_bytes)),
-            Err(Failure::Final(error)) => return Err(error),
-            Err(Failure::Broken(error)) => error,
+            Err(Interruption::Final(error)) => return Err(error),
+            Err(Interruption::Broken(error)) => error,
         };
         let broken_since = sender.broken_since.get_or_insert_with(Instant::now);
         if broken_since.elapsed() >= context.config.timeouts.resume {
@@ -145,16 +148,16 @@ pub(super) async fn send<M: TransportMessage>(
 async fn ready_response(
     client: &mut HttpClient,
     limits: &HeadLimits,
-) -> Result<Option<ResponseHead>, Failure> {
+) -> Result<Option<ResponseHead>, Interruption> {
     let mut response = pin!(client.response(limits));
     match poll_fn(|cx| Poll::Ready(response.as_mut().poll(cx))).await {
-        Poll::Ready(response) => response.map(Some).map_err(Failure::Broken),
+        Poll::Ready(response) => response.map(Some).map_err(Interruption::Broken),
         Poll::Pending => Ok(None),
     }
 }
 
 /// Why a connection carries no more parts.
-enum Failure {
+enum Interruption {
     /// Another connection may continue.
     Broken(ConnectionError),
     /// The snapshot is lost.
@@ -166,7 +169,7 @@ struct Part {
     head: PartHead,
     bytes: Vec<u8>,
     /// The body of the request, if the part is compressed.
-    packed: Option<Vec<u8>>,
+    compressed: Option<Vec<u8>>,
 }
 
 struct Sender<'a, M> {
@@ -186,12 +189,12 @@ struct Sender<'a, M> {
     /// When the first connection broke since the peer's last response.
     broken_since: Option<Instant>,
     #[cfg(feature = "compression")]
-    packer: Option<PartPacker>,
+    compressor: Option<PartCompressor>,
 }
 
 impl<M: TransportMessage> Sender<'_, M> {
     /// Sends the unanswered parts and all further ones, until the peer has accepted the end.
-    async fn send_on(&mut self, mut client: HttpClient, url: &PeerUrl) -> Result<(), Failure> {
+    async fn send_on(&mut self, mut client: HttpClient, url: &PeerUrl) -> Result<(), Interruption> {
         // The first part is answered before the second leaves. So a peer that refuses the snapshot gets little of it.
         self.window = self.window.min(1);
         let (mut written, limits) = (0, &self.target.context.config.head);
@@ -201,9 +204,12 @@ impl<M: TransportMessage> Sender<'_, M> {
             let early = if written > 0 { ready_response(&mut client, limits).await? } else { None };
             let may_write = early.is_none() && written < self.window;
             if may_write && written < self.unanswered.len() {
-                self.write_part(&mut client, written, url).await.map_err(Failure::Broken)?;
+                self.write_part(&mut client, written, url).await.map_err(Interruption::Broken)?;
                 written += 1;
-            } else if may_write && !has_end && self.read_part().await.map_err(Failure::Final)? {
+            } else if may_write
+                && !has_end
+                && self.read_part().await.map_err(Interruption::Final)?
+            {
                 // The next round writes the part.
             } else if written > 0 {
                 let is_end = has_end && self.unanswered.len() == 1;
@@ -219,11 +225,11 @@ impl<M: TransportMessage> Sender<'_, M> {
                 self.pieces.spare = self.unanswered.pop_front().map_or(Vec::new(), |it| it.bytes);
                 self.window = if is_ready { WINDOW_PARTS } else { 0 };
             } else if self.waits {
-                self.write_wait(&mut client, url).await.map_err(Failure::Broken)?;
+                self.write_wait(&mut client, url).await.map_err(Interruption::Broken)?;
                 let is_ready = self.read_response(&mut client, None, false).await?;
                 self.window = if is_ready { self.window.max(1) } else { 0 };
             } else if self.reading_since.is_some_and(|since| since.elapsed() >= self.stall_max()) {
-                return Err(Failure::Final(ConnectionError::WriteTimeout(self.stall_max())));
+                return Err(Interruption::Final(ConnectionError::WriteTimeout(self.stall_max())));
             }
         }
     }
@@ -247,10 +253,11 @@ impl<M: TransportMessage> Sender<'_, M> {
         let head = PartHead { id: self.id, offset: self.offset, checksum };
         self.offset += piece.bytes.len() as u64;
         #[cfg(feature = "compression")]
-        let packed = self.packer.as_mut().and_then(|packer| packer.pack(&piece.bytes));
+        let compressed =
+            self.compressor.as_mut().and_then(|compressor| compressor.compress(&piece.bytes));
         #[cfg(not(feature = "compression"))]
-        let packed = None;
-        self.unanswered.push_back(Part { head, bytes: piece.bytes, packed });
+        let compressed = None;
+        self.unanswered.push_back(Part { head, bytes: piece.bytes, compressed });
         Ok(true)
     }
 
@@ -266,11 +273,11 @@ impl<M: TransportMessage> Sender<'_, M> {
         url: &PeerUrl,
     ) -> Result<(), ConnectionError> {
         let Target { context, peer, group } = *self.target;
-        let Part { head, bytes, packed } = &self.unanswered[position];
-        let body = packed.as_ref().unwrap_or(bytes);
+        let Part { head, bytes, compressed } = &self.unanswered[position];
+        let body = compressed.as_ref().unwrap_or(bytes);
         let kind = if bytes.is_empty() { PartKind::End } else { PartKind::Part };
         let head = part_head(&context.identity, kind, *head, body.len(), (peer.id, group), url);
-        let head = with_compression(head, packed.is_some());
+        let head = with_compression(head, compressed.is_some());
         context.pacer.admit(bytes.len()).await;
         // On a slow link, full buffers hide all progress until the next response.
         write(client, &head, body, context.config.timeouts.write.max(self.part_time * 2)).await
@@ -297,7 +304,7 @@ impl<M: TransportMessage> Sender<'_, M> {
         client: &mut HttpClient,
         early: Option<ResponseHead>,
         is_end: bool,
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, Interruption> {
         let context = self.target.context;
         let (timeouts, limits) = (&context.config.timeouts, &context.config.head);
         // A peer that cannot say that it is busy answers the end once it has saved the snapshot.
@@ -307,20 +314,21 @@ impl<M: TransportMessage> Sender<'_, M> {
         let response = match early {
             Some(response) => response,
             None => match timeout(within, client.response(limits)).await {
-                Ok(response) => response.map_err(Failure::Broken)?,
+                Ok(response) => response.map_err(Interruption::Broken)?,
                 Err(_) if is_silent => {
-                    return Err(Failure::Final(ConnectionError::ReadTimeout(within)));
+                    return Err(Interruption::Final(ConnectionError::ReadTimeout(within)));
                 }
-                Err(_) => return Err(Failure::Broken(ConnectionError::ReadTimeout(within))),
+                Err(_) => return Err(Interruption::Broken(ConnectionError::ReadTimeout(within))),
             },
         };
         let (text, _) = client.text(&response, timeouts.head).await;
         if response.headers.get(SNAPSHOT).is_none() || response.status == DAMAGED {
-            return Err(Failure::Broken(ConnectionError::status(response.status, &text)));
+            return Err(Interruption::Broken(ConnectionError::status(response.status, &text)));
         }
         let is_busy = self.waits && response.status == BUSY;
         if !is_busy {
-            check_post_response(&response, &text, &context.identity).map_err(Failure::Final)?;
+            check_post_response(&response, &text, &context.identity)
+                .map_err(Interruption::Final)?;
         }
         self.broken_since = None;
         Ok(!is_busy)

@@ -29,9 +29,9 @@ pub(super) struct Connected {
     pub(super) is_duplex: bool,
     /// Whether these answers may take short frames.
     pub(super) reads_short_frames: bool,
-    /// Whether the body consists of packs.
+    /// Whether the body consists of sections.
     #[cfg(feature = "compression")]
-    pub(super) is_packed: bool,
+    pub(super) is_compressed: bool,
     /// Whether the upgrade to duplex has failed, and may work later.
     pub(super) may_upgrade: bool,
     /// Whether the connection has no proxy.
@@ -226,7 +226,7 @@ impl<'a, M: 'static> Opener<'a, M> {
             is_duplex,
             reads_short_frames: reads_short_frames(&head.headers),
             #[cfg(feature = "compression")]
-            is_packed: context.identity.compresses_with(&head.headers),
+            is_compressed: context.identity.compresses_with(&head.headers),
             may_upgrade: false,
             is_direct: via.is_none(),
         })

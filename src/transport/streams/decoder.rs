@@ -30,7 +30,7 @@ use std::time::Instant;
 pub(super) struct StreamDecoder<M: RaftMessage> {
     buffer: ReceiveBuffer,
     body: Body,
-    frames: FrameDecoder<M>,
+    frames: AnyDecoder<M>,
     /// Whether `buffer` holds only payload, which is being decoded.
     is_decoding: bool,
     /// While decoding: the bytes that follow the payload.
@@ -48,10 +48,10 @@ impl<M: RaftMessage> StreamDecoder<M> {
         buffer: ReceiveBuffer,
     ) -> Self {
         let frames = match codec {
-            StreamCodec::MsgAppV2 => FrameDecoder::MsgAppV2(msgappv2::Decoder::new(config)),
-            StreamCodec::Message => FrameDecoder::Message(message::Decoder::new(config)),
-            StreamCodec::Groups(_) => FrameDecoder::Groups(Box::new(groups::Decoder::new(config))),
-            StreamCodec::Etcd2 { term } => FrameDecoder::Etcd2(etcd_2::Decoder::new(config, term)),
+            StreamCodec::MsgAppV2 => AnyDecoder::MsgAppV2(msgappv2::Decoder::new(config)),
+            StreamCodec::Message => AnyDecoder::Message(message::Decoder::new(config)),
+            StreamCodec::Groups(_) => AnyDecoder::Groups(Box::new(groups::Decoder::new(config))),
+            StreamCodec::Etcd2 { term } => AnyDecoder::Etcd2(etcd_2::Decoder::new(config, term)),
         };
         Self { buffer, body, frames, is_decoding: false, rest: BytesMut::new(), payload: 0, gap: 0 }
     }
@@ -78,7 +78,7 @@ impl<M: RaftMessage> StreamDecoder<M> {
     ) -> Result<(), ConnectionError> {
         loop {
             if self.is_decoding
-                && let FrameDecoder::Groups(decoder) = &mut self.frames
+                && let AnyDecoder::Groups(decoder) = &mut self.frames
             {
                 decoder.decode_batch(&mut self.buffer, batch, len_max)?;
             }
@@ -98,7 +98,7 @@ impl<M: RaftMessage> StreamDecoder<M> {
     #[inline]
     pub(super) fn group(&self) -> Option<GroupId> {
         match &self.frames {
-            FrameDecoder::Groups(decoder) => Some(decoder.group()),
+            AnyDecoder::Groups(decoder) => Some(decoder.group()),
             _ => None,
         }
     }
@@ -225,7 +225,7 @@ impl<M: RaftMessage> StreamDecoder<M> {
             return None;
         };
         let later = match &self.frames {
-            FrameDecoder::MsgAppV2(decoder) => decoder.predicted_bytes(),
+            AnyDecoder::MsgAppV2(decoder) => decoder.predicted_bytes(),
             _ => 0,
         };
         self.is_within_frame().then(|| needed.saturating_sub(self.payload).saturating_add(later))
@@ -233,10 +233,10 @@ impl<M: RaftMessage> StreamDecoder<M> {
 
     fn is_within_frame(&self) -> bool {
         let is_within_entries = match &self.frames {
-            FrameDecoder::MsgAppV2(decoder) => decoder.is_within_entries(),
-            FrameDecoder::Message(_) => false,
-            FrameDecoder::Groups(decoder) => decoder.is_within_frame(),
-            FrameDecoder::Etcd2(decoder) => decoder.is_within_entries(),
+            AnyDecoder::MsgAppV2(decoder) => decoder.is_within_entries(),
+            AnyDecoder::Message(_) => false,
+            AnyDecoder::Groups(decoder) => decoder.is_within_frame(),
+            AnyDecoder::Etcd2(decoder) => decoder.is_within_entries(),
         };
         self.payload > 0 || is_within_entries
     }
@@ -274,14 +274,14 @@ impl<M: RaftMessage> StreamDecoder<M> {
     clippy::large_enum_variant,
     reason = "a stream has only one, and a box would slow each append"
 )]
-enum FrameDecoder<M: RaftMessage> {
+enum AnyDecoder<M: RaftMessage> {
     MsgAppV2(msgappv2::Decoder<M>),
     Message(message::Decoder<M>),
     Groups(Box<groups::Decoder<M>>),
     Etcd2(etcd_2::Decoder<M>),
 }
 
-impl<M: RaftMessage> FrameDecoder<M> {
+impl<M: RaftMessage> AnyDecoder<M> {
     fn needed(&self) -> Need {
         match self {
             Self::MsgAppV2(decoder) => decoder.needed(),

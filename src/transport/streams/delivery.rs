@@ -7,11 +7,11 @@
 mod handing;
 
 use super::decoder::StreamDecoder;
+#[cfg(feature = "compression")]
+use super::decompression::{ByteCounts, DecompressingReader};
 use super::held_groups::HeldGroups;
 use super::held_proposals::HeldProposals;
 use super::read_threshold::ReadThreshold;
-#[cfg(feature = "compression")]
-use super::unpacking::{Progress, Unpacking};
 use crate::buf::{Pool, ReceiveBuffer, Space};
 use crate::http::Body;
 use crate::transport::context::TaskContext;
@@ -54,7 +54,7 @@ pub(super) struct Delivery<'a, M: TransportMessage> {
     early: Bytes,
     /// Reads the body of a compressed stream. `decoder` then gets only frames.
     #[cfg(feature = "compression")]
-    unpacking: Option<Box<Unpacking>>,
+    decompression: Option<Box<DecompressingReader>>,
     decoder: StreamDecoder<M>,
     /// The list for the next batch, if the handler takes batches.
     batch: Option<Vec<(GroupId, M)>>,
@@ -110,7 +110,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             is_answers: false,
             early,
             #[cfg(feature = "compression")]
-            unpacking: None,
+            decompression: None,
             decoder: StreamDecoder::new(codec, codec_config, body, buffer),
             batch: (config.has_groups && context.handler.takes_batches()).then(Vec::new),
             held: HeldProposals::new(),
@@ -137,10 +137,10 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
         delivery
     }
 
-    /// Lets `unpacking` read the socket.
+    /// Lets `decompression` read the socket.
     #[cfg(feature = "compression")]
-    pub(super) fn behind(mut self, unpacking: Unpacking) -> Self {
-        self.unpacking = Some(Box::new(unpacking));
+    pub(super) fn behind(mut self, decompression: DecompressingReader) -> Self {
+        self.decompression = Some(Box::new(decompression));
         self
     }
 
@@ -164,10 +164,10 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
 
     fn has_nothing_left(&self) -> bool {
         let is_drained = self.decoder.is_drained();
-        // The decoder behind `Unpacking` has an `until_close` body, and so is never drained.
+        // The decoder behind `DecompressingReader` has an `until_close` body, and so is never drained.
         #[cfg(feature = "compression")]
         let is_drained = is_drained
-            || (self.unpacking.as_deref().is_some_and(Unpacking::is_drained)
+            || (self.decompression.as_deref().is_some_and(DecompressingReader::is_drained)
                 && self.decoder.is_between_frames());
         is_drained && self.held.len() == 0 && self.held_groups.is_empty() && self.early.is_empty()
     }
@@ -215,7 +215,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
     #[cold]
     fn excuse_writer(&self) {
         if self.context.identity.dialect.is_some() {
-            self.peer.receipts.wait(self.kind.into());
+            self.peer.progress.wait(self.kind.into());
         }
     }
 
@@ -269,11 +269,11 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             Err(error) => return Poll::Ready(Err(error.into())),
         };
         #[cfg(feature = "compression")]
-        if let Some(unpacking) = &mut self.unpacking {
+        if let Some(decompression) = &mut self.decompression {
             let len = room.remaining_mut();
-            let read = unpacking.poll_read(socket, room.into_inner(), len, cx);
-            let missing = unpacking.missing_bytes();
-            return self.deliver_unpacked(read, missing, now, socket, cx);
+            let read = decompression.poll_read(socket, room.into_inner(), len, cx);
+            let missing = decompression.missing_bytes();
+            return self.deliver_decompressed(read, missing, now, socket, cx);
         }
         let read = if self.early.is_empty() {
             pin!(socket.read_buf(&mut room)).poll(cx)
@@ -299,9 +299,9 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
     /// `missing` is the number of bytes of the current HTTP chunk that have not arrived yet.
     #[cfg(feature = "compression")]
     #[inline(never)]
-    fn deliver_unpacked(
+    fn deliver_decompressed(
         &mut self,
-        read: Poll<Result<Option<Progress>, ConnectionError>>,
+        read: Poll<Result<Option<ByteCounts>, ConnectionError>>,
         missing: usize,
         now: Instant,
         socket: &BoxSocket,
@@ -311,8 +311,8 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             self.wait_for((missing > 0).then_some(missing), socket, cx);
             return Poll::Pending;
         };
-        let Progress { read, plain } = progress.ok_or_else(|| self.decoder.finish())?;
-        // Count the expansion too, so that a few packs cannot keep the task from yielding.
+        let ByteCounts { read, plain } = progress.ok_or_else(|| self.decoder.finish())?;
+        // Count the expansion too, so that a few sections cannot keep the task from yielding.
         self.since_yield.bytes += plain.saturating_sub(read);
         Poll::Ready(self.deliver_read(read, now, socket, cx))
     }
@@ -328,7 +328,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
     ) -> Result<Delivered, ConnectionError> {
         self.context.emit(&Event::Read { peer: self.peer.id, kind: self.kind });
         self.counters.read(bytes);
-        self.peer.receipts.read(self.kind.into(), bytes);
+        self.peer.progress.read(self.kind.into(), bytes);
         self.since_yield.bytes += bytes;
         self.timeout.progress_at(now);
         self.threshold.received();

@@ -6,7 +6,7 @@
 //! `delivery.rs` asks the handler. `held_proposals.rs` does the same for a transport without groups.
 
 use crate::GroupId;
-use crate::raftpb::{Dialect, Packed, RaftMessage};
+use crate::raftpb::{Dialect, EncodedMessage, RaftMessage};
 use crate::transport::MessageClass;
 use crate::transport::report::message_class::ClassCounts;
 use std::collections::{BTreeMap, VecDeque};
@@ -40,7 +40,7 @@ pub(super) struct HeldGroups {
 
 /// The waiting messages of one group, in the order in which they arrived.
 struct Held {
-    messages: VecDeque<(MessageClass, Packed)>,
+    messages: VecDeque<(MessageClass, EncodedMessage)>,
     bytes: usize,
     waker: Arc<GroupWaker>,
 }
@@ -91,7 +91,7 @@ impl HeldGroups {
         if held_bytes >= GROUP_BYTES_MAX.min(BYTES_MAX.saturating_sub(self.bytes)) {
             return false;
         }
-        let Some(packed) = Packed::new(message, dialect) else { return false };
+        let Some(encoded) = EncodedMessage::new(message, dialect) else { return false };
         let held = self.groups.entry(group).or_insert_with(|| {
             let (is_woken, woken) = (AtomicBool::new(false), self.woken.0.clone());
             let waker = Arc::new(GroupWaker { group, is_woken, woken, task: task.clone() });
@@ -99,9 +99,9 @@ impl HeldGroups {
             waker.clone().wake();
             Held { messages: VecDeque::new(), bytes: 0, waker }
         });
-        held.bytes += packed.len() + OVERHEAD_BYTES;
-        self.bytes += packed.len() + OVERHEAD_BYTES;
-        held.messages.push_back((MessageClass::of(message.head().message_type), packed));
+        held.bytes += encoded.len() + OVERHEAD_BYTES;
+        self.bytes += encoded.len() + OVERHEAD_BYTES;
+        held.messages.push_back((MessageClass::of(message.head().message_type), encoded));
         true
     }
 
@@ -125,11 +125,11 @@ impl HeldGroups {
             let waker = Waker::from(held.waker.clone());
             while let Some((class, _)) = held.messages.front()
                 && poll_ready(group, *class, &mut Context::from_waker(&waker)).is_ready()
-                && let Some((_, packed)) = held.messages.pop_front()
+                && let Some((_, encoded)) = held.messages.pop_front()
             {
-                held.bytes -= packed.len() + OVERHEAD_BYTES;
-                self.bytes -= packed.len() + OVERHEAD_BYTES;
-                if let Some(message) = packed.unpack() {
+                held.bytes -= encoded.len() + OVERHEAD_BYTES;
+                self.bytes -= encoded.len() + OVERHEAD_BYTES;
+                if let Some(message) = encoded.decode() {
                     delivered += 1;
                     deliver(group, message);
                 }

@@ -10,6 +10,8 @@
 mod answers;
 mod connect;
 mod decoder;
+#[cfg(feature = "compression")]
+mod decompression;
 mod delivery;
 mod held_groups;
 mod held_proposals;
@@ -19,8 +21,6 @@ pub(crate) mod push;
 mod pushed;
 mod read_threshold;
 mod reader;
-#[cfg(feature = "compression")]
-mod unpacking;
 mod upgrade;
 
 pub(crate) use pushed::read_pushed;

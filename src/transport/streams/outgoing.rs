@@ -8,14 +8,14 @@ use crate::transport::net::socket::limit_unsent;
 use crate::transport::peer::Peer;
 use crate::transport::peer::contact::{Claim, Role};
 use crate::transport::protocol::stream_codec::StreamCodec;
-use crate::transport::send::{Carriage, Encoder, StreamWriter};
+use crate::transport::send::{Encoder, StreamFraming, StreamWriter};
 use crate::transport::{BoxSocket, Event, StreamKind, TransportMessage};
 
 /// A stream on which both sides have agreed.
 pub(crate) struct Outgoing {
     pub(crate) codec: StreamCodec,
-    pub(crate) carriage: Carriage,
-    pub(crate) is_packed: bool,
+    pub(crate) framing: StreamFraming,
+    pub(crate) is_compressed: bool,
     /// The memory for the answers on a duplex connection.
     pub(crate) answers: Option<Pool>,
     pub(crate) reader: Claim,
@@ -46,10 +46,10 @@ impl Outgoing {
             Encoder::stream(self.codec, codec).with_short_frames(self.reads_short_frames),
             peer.counters(kind),
             &config.timeouts,
-            self.carriage,
-            self.is_packed,
+            self.framing,
+            self.is_compressed,
             &on_written,
-            &peer.receipts,
+            &peer.progress,
         );
         let Some(writer) = writer.map(|it| it.of_stream(kind, self.is_raftwire)) else { return };
         let mut open = OpenStream::new(context, peer, kind, Role::Outgoing, writer.number());

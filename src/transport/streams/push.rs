@@ -13,7 +13,7 @@ use crate::transport::peer::Peer;
 use crate::transport::peer::contact::Claim;
 use crate::transport::protocol::identity::{Process, reads_short_frames};
 use crate::transport::protocol::request::push_request;
-use crate::transport::send::Carriage;
+use crate::transport::send::StreamFraming;
 use crate::transport::{BoxSocket, ConnectionError, Purpose, StreamKind, TransportMessage};
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,8 +67,8 @@ async fn open<M: TransportMessage>(
         peer.contact().found(&url, process);
         let stream = Outgoing {
             codec: context.identity.codec(kind),
-            carriage: Carriage::Chunked,
-            is_packed: false,
+            framing: StreamFraming::Chunked,
+            is_compressed: false,
             answers: None,
             reader: Claim { process, ..Claim::default() },
             is_raftwire: true,

@@ -24,7 +24,7 @@ pub(crate) async fn read_pushed<M: TransportMessage>(
     let (connection, _open) = peer.counters(kind).open_incoming();
     let mut open = OpenStream::new(context, peer, kind, Role::Pushed, connection);
     let number = open.number;
-    peer.receipts.begin_reading(kind.into());
+    peer.progress.begin_reading(kind.into());
     let has_ended = |peer: &Peer| match peer.is_closed() {
         true => Some(ConnectionError::Stopped),
         false => {

@@ -5,16 +5,16 @@
 //! Source: etcd 3.7.4, `rafthttp/stream.go:395-468` (`streamReader.run`).
 
 use super::connect::{Connected, connect, connect_duplex};
+#[cfg(feature = "compression")]
+use super::decompression::DecompressingReader;
 use super::delivery::Delivery;
 use super::open::OpenStream;
-#[cfg(feature = "compression")]
-use super::unpacking::Unpacking;
 use super::upgrade::Upgrade;
 use crate::transport::context::TaskContext;
 use crate::transport::net::socket::grow_receive_buffer;
 use crate::transport::peer::Peer;
 use crate::transport::peer::contact::{Reporter, Role};
-use crate::transport::send::{Carriage, Encoder, StreamWriter};
+use crate::transport::send::{Encoder, StreamFraming, StreamWriter};
 use crate::transport::{ConnectionError, Event, PeerUrl, StreamKind, TransportMessage};
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -107,10 +107,10 @@ impl<M: TransportMessage> StreamReader<M> {
         let is_pushed =
             |peer: &Peer| *kind == StreamKind::MsgApp && peer.contact().is_pushed(*kind);
         while is_pushed(peer) {
-            let before = peer.receipts.append_bytes();
+            let before = peer.progress.append_bytes();
             let ended = peer.until(|peer| (!is_pushed(peer)).then_some(()));
             let _ = timeout(context.config.redial.wait_max, ended).await;
-            if peer.receipts.append_bytes().wrapping_sub(before) < LULL_BYTES_MAX {
+            if peer.progress.append_bytes().wrapping_sub(before) < LULL_BYTES_MAX {
                 return;
             }
         }
@@ -171,18 +171,19 @@ impl<M: TransportMessage> StreamReader<M> {
         if self.kind == StreamKind::MsgApp {
             grow_receive_buffer(&socket, UNREAD_APPEND_BYTES);
         }
-        peer.receipts.begin_reading(self.kind.into());
+        peer.progress.begin_reading(self.kind.into());
         let config = &context.config;
         let plain =
             |body, early| Delivery::new(context, peer, codec, body, config.pool.clone(), early);
         #[cfg(feature = "compression")]
-        let mut delivery = if stream.is_packed {
-            let unpacking = match Unpacking::new(body, &received, &config.pool).await {
-                Ok(unpacking) => unpacking,
+        let mut delivery = if stream.is_compressed {
+            let decompression = match DecompressingReader::new(body, &received, &config.pool).await
+            {
+                Ok(decompression) => decompression,
                 Err(error) => return error.into(),
             };
             peer.counters(self.kind).read(received.len());
-            plain(crate::http::Body::until_close(), bytes::Bytes::new()).behind(unpacking)
+            plain(crate::http::Body::until_close(), bytes::Bytes::new()).behind(decompression)
         } else {
             plain(body, received)
         };
@@ -196,17 +197,17 @@ impl<M: TransportMessage> StreamReader<M> {
         let encoder = Encoder::stream(context.identity.codec(kind), config.codec.clone());
         let encoder = encoder.with_short_frames(stream.reads_short_frames);
         let (queue, counters, timeouts) = (&peer.answers, peer.counters(kind), &config.timeouts);
-        let carriage = Carriage::Answers;
+        let framing = StreamFraming::DuplexAnswers;
         let writer = StreamWriter::attach(
             &socket,
             queue,
             encoder,
             counters,
             timeouts,
-            carriage,
+            framing,
             false,
             &on_written,
-            &peer.receipts,
+            &peer.progress,
         );
         let Some(mut writer) = writer else { return ConnectionError::Stopped };
         writer.run(&mut socket, |socket, cx| delivery.poll(socket, cx)).await

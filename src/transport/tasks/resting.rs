@@ -19,7 +19,7 @@ use std::sync::atomic::Ordering::SeqCst;
 
 /// A member with at most this many watched peers keeps their streams, as in a group of seven.
 ///
-/// That costs little. Each node then knows the status of all others, and an election needs no dial.
+/// That costs little. Each member then knows the status of all others, and an election needs no dial.
 const WATCHED_MAX: usize = 6;
 
 impl<M: TransportMessage> TaskState<M> {

@@ -31,7 +31,7 @@ pub(crate) fn log_start(
             sleep(LISTENER_WAIT).await;
             all = peers.all();
         }
-        // A host that only dials needs no listener.
+        // A member that only dials needs no listener.
         if !peers.detection.has_listener() && all.iter().all(|it| it.status().carried == 0) {
             warn!("this host has peers but no listener: call serve or share on its transport");
         }

@@ -86,9 +86,9 @@ async fn large_proposals_shrink_only_if_both_members_agree() {
 #[tokio::test(start_paused = true)]
 async fn an_invalid_compressed_request_is_refused() {
     let member = Member::with_peer_and(|it| it.compresses = true);
-    for (packs, why) in [("\x02\0\0\0\x01", "unknown kind"), ("\0\0\0\0\x01", "ends within")] {
+    for (sections, why) in [("\x02\0\0\0\x01", "unknown kind"), ("\0\0\0\0\x01", "ends within")] {
         let head = post_head(&format!("Content-Length: 5{}", HEADER.trim_end()));
-        let (status, text) = member.connect().exchange(head + packs).await;
+        let (status, text) = member.connect().exchange(head + sections).await;
         assert!(status.contains("400") && text.contains(why), "{status}: {text}");
     }
 }
@@ -205,14 +205,14 @@ fn reading(body: &[u8], budget_bytes: usize) -> Member {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_invalid_pack_ends_the_stream() {
-    for (packs, why) in [
+async fn an_invalid_section_ends_the_stream() {
+    for (sections, why) in [
         (&b"\0\0\0\0\x01\0\x02\0\0\0\x01"[..], "UnknownKind"),
         (b"\0\0\0\0\x02\0", "Truncated"),
         // The frame asks for a window of 2 GiB.
         (b"\x01\0\0\0\x06\x28\xb5\x2f\xfd\0\xa8", "too much memory"),
     ] {
-        let member = reading(&[&chunk(packs), LAST_CHUNK].concat(), 16 << 20);
+        let member = reading(&[&chunk(sections), LAST_CHUNK].concat(), 16 << 20);
         let ended = gather("ends", 1, || member.recorder.events("ended")).await;
         assert!(ended[0].contains("InvalidCompression") && ended[0].contains(why), "{ended:?}");
     }
@@ -220,7 +220,7 @@ async fn an_invalid_pack_ends_the_stream() {
 
 #[tokio::test(start_paused = true)]
 async fn the_window_and_the_unpacked_bytes_count_against_the_budget() {
-    // A message of 256 MiB begins, and each further pack is one block of 128 KiB of zeros.
+    // A message of 256 MiB begins, and each further section is one block of 128 KiB of zeros.
     let mut bomb =
         b"\0\0\0\0\x0a\x02\0\0\0\0\0\x10\0\0\0\x01\0\0\0\x06\x28\xb5\x2f\xfd\0\x40".to_vec();
     bomb.extend(b"\x01\0\0\0\x04\x02\0\x10\0".repeat(2000));

@@ -18,11 +18,11 @@ mod dialing;
 mod duplex;
 mod environment_proxy;
 mod etcd_2;
-#[cfg(unix)]
-mod excursions;
 mod faults;
 mod full_disk;
 mod groups;
+#[cfg(unix)]
+mod handler_runtime;
 mod held_appends;
 mod held_proposals;
 mod limits;

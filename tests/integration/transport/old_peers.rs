@@ -15,7 +15,7 @@ fn detecting(endpoint: Endpoint, secret: Option<&str>) -> (Network, Member) {
 
 /// Returns the next verdict on member 2, or `None` if the `known` one stays for a minute.
 async fn change(member: &Member, known: Option<bool>) -> Option<bool> {
-    timeout(ms(60_000), member.transport.presumption_changed(TWO, known)).await.ok().flatten()
+    timeout(ms(60_000), member.transport.presumed_old_changed(TWO, known)).await.ok().flatten()
 }
 
 #[tokio::test(start_paused = true)]

@@ -84,7 +84,7 @@ async fn a_large_message_takes_the_time_of_the_link() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn receipts_return_on_a_duplex_connection() {
+async fn progress_reports_return_on_a_duplex_connection() {
     let ([one, two], _) = slow_pair(|it| it.is_duplex = true).await;
     // Member 1 cannot dial, so member 2 has no stream to it.
     one.transport.remove_all_peers();
@@ -105,7 +105,7 @@ async fn a_large_call_takes_the_time_of_the_link() {
 
 #[tokio::test(start_paused = true)]
 async fn a_connection_that_dies_within_a_message_ends_soon() {
-    // Only the connection of the message dies. The way of the receipts still works.
+    // Only the connection of the message dies. The way of the progress reports still works.
     for (sent, dialer) in [(append(10, &[BYTES]), 1), (proposal(BYTES), 0)] {
         let ([one, _two], proxies) = slow_pair(|_| {}).await;
         one.transport.send(&sent).unwrap();

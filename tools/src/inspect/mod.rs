@@ -41,7 +41,8 @@ use raftwire::buf::PoolConfig;
 use raftwire::codec::{CodecConfig, Frame, Mode};
 use raftwire::error::{DecodeError, DecodeErrorKind, Fault};
 use raftwire::raftpb::{Dialect, Message};
-use raftwire::transport::{PackError, Unpacker};
+use raftwire::transport::CompressionError;
+use raftwire::transport::internal::Decompressor;
 use raftwire_storage::wal::{Tail, WalError};
 use recording::{Recording, StreamRequest};
 use std::io::{self, BufWriter, IsTerminal, Read, StdoutLock, Write};
@@ -155,7 +156,7 @@ struct Inspector<'a, W> {
     request: Option<StreamRequest>,
     unframer: Unframer,
     /// Created when a compressed stream begins.
-    unpacker: Option<Unpacker>,
+    unpacker: Option<Decompressor>,
     /// The first bytes of the stream.
     start: Vec<u8>,
     /// The positions in the file of the bytes in `start` that wait until the stream is known.
@@ -383,9 +384,9 @@ impl<'a, W: Write> Inspector<'a, W> {
             return Err(Error::Truncated { offset: self.stream_bytes });
         }
         self.unframer.finish()?;
-        if self.unpacker.as_ref().is_some_and(|unpacker| !unpacker.is_between_packs()) {
+        if self.unpacker.as_ref().is_some_and(|unpacker| !unpacker.is_between_sections()) {
             let end = self.unframer.file_offset();
-            return Err(Error::Unpack { why: PackError::Truncated, end });
+            return Err(Error::Unpack { why: CompressionError::Truncated, end });
         }
         Ok(())
     }
@@ -403,7 +404,7 @@ enum Error {
     #[error(transparent)]
     Unframe(#[from] UnframeError),
     #[error("invalid compressed stream: {why}, before byte {end} of the file")]
-    Unpack { why: PackError, end: u64 },
+    Unpack { why: CompressionError, end: u64 },
     #[error("{}", decode_error(.0))]
     Decode(#[from] DecodeError),
     #[error("{error}; the stream begins like the other kind, so try --stream {}", likely.name())]

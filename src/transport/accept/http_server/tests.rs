@@ -151,7 +151,7 @@ fn time_of(reply: &str) -> Timestamp {
 }
 
 fn stream(kind: StreamKind, is_chunked: bool) -> Step {
-    Step::OpenStream { codec: kind.into(), to: MemberId(2), is_chunked, is_packed: false }
+    Step::OpenStream { codec: kind.into(), to: MemberId(2), is_chunked, is_compressed: false }
 }
 
 #[test]
@@ -346,7 +346,7 @@ fn opens_streams_for_etcd_and_for_this_crate() {
             let to = MemberId(0x8211_f1d0_f64f_3269);
             assert_eq!(
                 step,
-                Step::OpenStream { codec: kind.into(), to, is_chunked: true, is_packed: false }
+                Step::OpenStream { codec: kind.into(), to, is_chunked: true, is_compressed: false }
             );
         }
     }

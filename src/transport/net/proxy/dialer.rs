@@ -2,7 +2,7 @@
 //!
 //! `mod.rs` decides whether a connection goes to a peer or to its proxy.
 
-use crate::transport::net::names::{Name, Names};
+use crate::transport::net::names::{HostName, HostNames};
 use crate::transport::net::socket::late;
 use crate::transport::{BoxSocket, Dial, PeerUrl};
 use std::io;
@@ -18,7 +18,7 @@ const RESPONSE_TIME: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 pub struct Dialer {
     dial: Arc<dyn Dial>,
-    pub(crate) names: Names,
+    pub(crate) names: HostNames,
     /// How long each step may take, except for a TLS handshake.
     pub(super) timeout: Duration,
     #[cfg(feature = "tls-no-provider")]
@@ -31,7 +31,7 @@ impl Dialer {
     pub fn new(dial: Arc<dyn Dial>, timeout: Duration) -> Self {
         Self {
             dial,
-            names: Names::default(),
+            names: HostNames::default(),
             timeout,
             #[cfg(feature = "tls-no-provider")]
             tls: None,
@@ -58,7 +58,7 @@ impl Dialer {
     pub(crate) async fn locate(
         &self,
         url: &PeerUrl,
-    ) -> io::Result<(BoxSocket, Option<(Name, SocketAddr)>)> {
+    ) -> io::Result<(BoxSocket, Option<(HostName, SocketAddr)>)> {
         if self.dial.resolve(url).is_none() {
             return Ok((self.in_time(url.is_tls(), self.dial.dial(url)).await?, None));
         }

@@ -20,7 +20,7 @@ pub(crate) enum Reporter {
 
 /// How to report a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Report {
+pub(crate) struct FailureReport {
     /// Whether the task has not reported this cause yet.
     pub(crate) is_new: bool,
     pub(crate) loudness: Loudness,
@@ -56,7 +56,7 @@ impl Failures {
         error: &ConnectionError,
         is_usual: bool,
         has_dialed: bool,
-    ) -> Report {
+    ) -> FailureReport {
         let cause = (url.cloned(), kind(error));
         let is_stream = |reporter| matches!(reporter, Reporter::Stream(_));
         // While the streams fail too, their readers give the warning.
@@ -75,7 +75,7 @@ impl Failures {
             self.0.drain(..self.0.len().saturating_sub(FAILURES_MAX));
             self.0.push(Failure { reporter, cause, has_warned });
         }
-        Report { is_new, loudness }
+        FailureReport { is_new, loudness }
     }
 
     /// Forgets the failures of `reporter`, so that its next failure is logged again.

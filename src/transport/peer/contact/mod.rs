@@ -19,11 +19,11 @@
 //! | part | answers | file |
 //! |---|---|---|
 //! | addresses | where to dial, and which addresses it has left | `addresses.rs` |
-//! | an occupant | which process answers at its address | `occupant.rs` |
-//! | a verdict | whether it still runs the old network | `verdict.rs` |
+//! | processes | which process answers at its address | `processes.rs` |
+//! | old network | whether it still runs the old network | `old_network.rs` |
 //! | pauses | when to dial again | `pauses.rs` |
 //! | failures | what is reported already | `failures.rs` |
-//! | reach | whether it is alive, and why not | `reach.rs` |
+//! | reachability | whether it is alive, and why not | `reachability.rs` |
 //!
 //! Three rules connect the parts:
 //!
@@ -33,19 +33,19 @@
 
 mod addresses;
 mod failures;
-mod occupant;
+mod member_kind;
+mod old_network;
 mod pauses;
-mod reach;
-mod standing;
+mod processes;
+mod reachability;
 #[cfg(test)]
 mod tests;
-mod verdict;
 
-pub(crate) use failures::{Report, Reporter};
-pub(crate) use occupant::Claim;
-pub(crate) use reach::circumstances;
-pub(crate) use standing::{Naming, Standing, Usage};
-pub(crate) use verdict::Finding;
+pub(crate) use failures::{FailureReport, Reporter};
+pub(crate) use member_kind::{KindChange, MemberKind, Usage};
+pub(crate) use old_network::Finding;
+pub(crate) use processes::Claim;
+pub(crate) use reachability::dial_details;
 
 use crate::MemberId;
 use crate::error::Fault;
@@ -53,13 +53,13 @@ use crate::transport::protocol::identity::Process;
 use crate::transport::{ConnectionError, Direction, PeerUrl, Redial, StreamKind};
 use addresses::Addresses;
 use failures::{Failures, is_refusal};
-use occupant::Occupant;
+use old_network::OldNetwork;
 use pauses::Pauses;
-use reach::Reach;
+use processes::Processes;
+use reachability::Reachability;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use tokio::time::Instant;
-use verdict::Verdict;
 
 /// For how long a new peer may be starting. Members seldom start at the same moment.
 const START_TIME_MAX: Duration = Duration::from_secs(10);
@@ -103,7 +103,7 @@ impl Role {
 pub(crate) struct Effects {
     /// Wake the tasks that wait for a change.
     pub(crate) has_changed: bool,
-    pub(crate) has_new_verdict: bool,
+    pub(crate) old_network_changed: bool,
     /// End these outgoing streams, because the wrong process reads them.
     pub(crate) ends_moved: [bool; 2],
     /// End the outgoing streams, because the peer has been silent for this long.
@@ -114,8 +114,8 @@ pub(crate) struct Effects {
 pub(crate) struct Contact {
     added: Instant,
     addresses: Addresses,
-    occupant: Occupant,
-    verdict: Verdict,
+    processes: Processes,
+    old_network: OldNetwork,
     pauses: Pauses,
     failures: Failures,
     /// The number of open streams of each [`Role`] and kind.
@@ -134,7 +134,7 @@ pub(crate) struct Contact {
     requests: u64,
     active_since: Option<Instant>,
     disconnections: u64,
-    reach: Reach,
+    reach: Reachability,
     effects: Effects,
 }
 
@@ -145,8 +145,8 @@ impl Contact {
         Self {
             added: now,
             addresses: Addresses::new(urls),
-            occupant: Occupant::default(),
-            verdict: Verdict::default(),
+            processes: Processes::default(),
+            old_network: OldNetwork::default(),
             pauses: Pauses::new(ids, redial),
             failures: Failures::default(),
             open: Default::default(),
@@ -158,7 +158,7 @@ impl Contact {
             requests: 0,
             active_since: None,
             disconnections: 0,
-            reach: Reach::default(),
+            reach: Reachability::default(),
             effects: Effects::default(),
         }
     }
@@ -207,7 +207,7 @@ impl Contact {
     /// Records the current addresses of the name in `url`, and the one that has accepted a connection.
     pub(crate) fn resolved(&mut self, url: &PeerUrl, all: &[SocketAddr], reached: Option<IpAddr>) {
         if self.addresses.resolved(url, all, reached) && self.count(Role::Dialed) > 0 {
-            self.effects.has_changed |= self.occupant.doubt();
+            self.effects.has_changed |= self.processes.doubt();
         }
     }
 
@@ -216,9 +216,9 @@ impl Contact {
         if !self.addresses.contains(url) {
             return;
         }
-        let is_new = self.occupant.found(url, process);
+        let is_new = self.processes.found(url, process);
         self.effects.has_changed |= is_new;
-        // Another process may have opened its streams while the occupant did not answer.
+        // Another process may have opened its streams while the current process did not answer.
         if is_new || process.is_some() {
             self.effects.ends_moved = self.readers.each_ref().map(|it| it.process != process);
         }
@@ -226,7 +226,7 @@ impl Contact {
 
     /// Records that no process answers at the peer's address. Until one answers, a new process may take over the streams.
     pub(crate) fn found_nobody(&mut self) {
-        self.occupant.is_mute = true;
+        self.processes.is_mute = true;
     }
 
     /// Records what the process at a current address announces. Behind a proxy, that may be a former address.
@@ -235,9 +235,9 @@ impl Contact {
     }
 
     /// Records which kind of server a dial has found.
-    pub(crate) fn judge(&mut self, finding: Finding, now: Instant) {
+    pub(crate) fn record_finding(&mut self, finding: Finding, now: Instant) {
         let finding = if self.has_streams() { Finding::Raftwire } else { finding };
-        self.effects.has_new_verdict |= self.verdict.record(finding, now);
+        self.effects.old_network_changed |= self.old_network.record(finding, now);
     }
 
     /// Records whether a server of the old network has answered at `url`. `None` means that the dial could not tell.
@@ -268,8 +268,8 @@ impl Contact {
 
     /// Records that the first lookup of the peer's name is slow.
     pub(crate) fn lookup_is_slow(&mut self) {
-        self.verdict.has_slow_lookup = true;
-        self.effects.has_new_verdict = true;
+        self.old_network.has_slow_lookup = true;
+        self.effects.old_network_changed = true;
     }
 
     /// Records that the peer has accepted a request.
@@ -309,7 +309,7 @@ impl Contact {
         self.unreached(error);
         (self.reach.has_dialed, self.is_unwanted) = (false, false);
         url.inspect(|url| self.skip(url));
-        self.verdict.frozen_since.take_if(|_| is_refusal(error));
+        self.old_network.frozen_since.take_if(|_| is_refusal(error));
         let last = &mut self.last_urls[kind as usize];
         is_refusal(error) && last.take_if(|last| Some(&*last) == url).is_some()
     }
@@ -363,7 +363,7 @@ impl Contact {
 
     /// Returns whether a dial should check which process answers, and then counts that as done.
     pub(crate) fn take_doubt(&mut self) -> bool {
-        std::mem::take(&mut self.occupant.is_doubted)
+        std::mem::take(&mut self.processes.is_doubted)
     }
 
     /// Records a failure, and returns how to report it.
@@ -373,7 +373,7 @@ impl Contact {
         url: Option<&PeerUrl>,
         error: &ConnectionError,
         now: Instant,
-    ) -> Report {
+    ) -> FailureReport {
         let may_start = now - self.added < START_TIME_MAX && failures::is_usual_at_start(error);
         let is_usual = may_start || self.is_old() == Some(true);
         let has_dialed = self.count(Role::Dialed) > 0;
@@ -391,22 +391,22 @@ impl Contact {
     /// Decides whether the sender of a request may open a stream.
     pub(crate) fn admit(&mut self, claim: &Claim, is_trusted: bool, now: Instant) -> Membership {
         if self.is_superseded(claim.process) {
-            self.effects.has_changed |= self.occupant.doubt_rarely(now);
+            self.effects.has_changed |= self.processes.doubt_rarely(now);
             return Membership::Moved;
         }
         let rival = claim.process.filter(|_| claim.process != self.process());
         if rival != claim.process {
-            self.occupant.refute_rivals();
+            self.processes.refute_rivals();
         }
-        let is_alive = !rival.is_some_and(|rival| self.occupant.yields_to(rival));
+        let is_alive = !rival.is_some_and(|rival| self.processes.yields_to(rival));
         let is_connected = is_alive && self.has_reader(|reader| self.addresses.has_address(reader));
         let answers = is_alive && self.count(Role::Dialed) > 0;
-        let is_occupant = answers && claim.process == self.process();
+        let is_current = answers && claim.process == self.process();
         let is_second = answers && self.process().is_some();
         let is_at_old_address = claim.from.is_some_and(|from| self.addresses.has_lost(from));
         let is_rival = match claim.process {
             Some(_) => {
-                !is_occupant && (is_second || is_at_old_address || self.is_contested(claim.process))
+                !is_current && (is_second || is_at_old_address || self.is_contested(claim.process))
             }
             None => is_second || (is_connected && is_at_old_address),
         };
@@ -419,7 +419,7 @@ impl Contact {
             () => return Membership::Peer,
         };
         // The sender may be the successor, while the streams of a dead process still look open.
-        self.effects.has_changed |= !is_occupant && self.occupant.doubt();
+        self.effects.has_changed |= !is_current && self.processes.doubt();
         verdict
     }
 
@@ -432,11 +432,11 @@ impl Contact {
         // Only raftwire sends such a request. Without a verdict, the answers would take the old network during a slow
         // lookup, and later messages would overtake them.
         if self.is_old().is_none() {
-            self.judge(Finding::Raftwire, now);
+            self.record_finding(Finding::Raftwire, now);
         }
         let is_other = process.zip(self.process()).is_some_and(|(one, other)| one != other);
         self.effects.has_changed |=
-            is_other && self.count(Role::Dialed) > 0 && self.occupant.doubt();
+            is_other && self.count(Role::Dialed) > 0 && self.processes.doubt();
         self.effects.has_changed |= self.pauses.heard(process, false, now);
     }
 
@@ -455,8 +455,8 @@ impl Contact {
         self.open[role as usize][at] += 1;
         self.opened[role as usize][at] += 1;
         self.active_since.get_or_insert(now);
-        self.judge(Finding::Raftwire, now);
-        self.verdict.frozen_since = None;
+        self.record_finding(Finding::Raftwire, now);
+        self.old_network.frozen_since = None;
         self.reach.stream_opened();
         self.effects.has_changed = true;
         match role {
@@ -484,7 +484,7 @@ impl Contact {
         self.open[role as usize][kind as usize] -= 1;
         self.pauses.last_stream = Some(now);
         if silence(error).is_some() {
-            self.verdict.frozen_since = Some(now);
+            self.old_network.frozen_since = Some(now);
         }
         self.effects.has_changed = true;
         // After other errors, the next attempt to dial decides whether the peer is still active.
@@ -529,7 +529,7 @@ impl Contact {
     /// Whether the process that reads this outgoing stream differs from the process that answered the last dial.
     pub(crate) fn has_new_reader(&self, kind: StreamKind) -> bool {
         let reader = self.readers[kind as usize].process;
-        reader.zip(self.process()).is_some_and(|(reader, occupant)| reader != occupant)
+        reader.zip(self.process()).is_some_and(|(reader, current)| reader != current)
     }
 
     /// Whether `process` has answered earlier, but a different process now reads a stream.
@@ -542,12 +542,12 @@ impl Contact {
 
     /// Returns the process that has last answered at the peer's address, if it names itself.
     pub(crate) const fn process(&self) -> Option<Process> {
-        self.occupant.process
+        self.processes.current
     }
 
     /// Whether another process has taken the address at which `process` answered.
     pub(crate) fn is_superseded(&self, process: Option<Process>) -> bool {
-        process.is_some_and(|process| self.occupant.has_superseded(process))
+        process.is_some_and(|process| self.processes.has_superseded(process))
     }
 
     /// Whether this member must dial an outgoing stream itself: it reaches the peer, but the peer has opened none.
@@ -597,13 +597,13 @@ impl Contact {
 
     /// Whether the peer runs the old network. `None` before the first finding.
     pub(crate) const fn is_old(&self) -> Option<bool> {
-        self.verdict.is_old
+        self.old_network.is_old
     }
 
     /// Returns whether to reach the peer through the old network. That is the case if [`is_old`](Self::is_old) says so,
     /// or if the first lookup of the peer's name is slow and has not answered yet.
     pub(crate) fn is_presumed_old(&self) -> Option<bool> {
-        self.is_old().or_else(|| self.verdict.has_slow_lookup.then_some(true))
+        self.is_old().or_else(|| self.old_network.has_slow_lookup.then_some(true))
     }
 
     /// Returns since when this member can reach the peer, and how often it has lost it.

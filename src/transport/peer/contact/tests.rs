@@ -86,16 +86,16 @@ fn a_process_without_a_name_displaces_nobody_from_an_address_that_the_name_has_l
 #[test]
 fn a_mute_address_admits_only_a_process_that_no_check_has_refuted() {
     let (mut contact, now) = contact(&[1]);
-    let [occupant, refuted, new] =
+    let [processes, refuted, new] =
         [1, 2, 3].map(|it| Claim { process: Some(Process(it)), ..Claim::default() });
     contact.stream_opened(Dialed, Message, now);
     for claim in [&refuted, &new] {
-        contact.found(&urls(&[1])[0], occupant.process);
+        contact.found(&urls(&[1])[0], processes.process);
         assert_eq!(contact.admit(claim, true, now), Membership::Moved);
     }
     contact.found_nobody();
     assert_eq!(
-        [&refuted, &new, &occupant, &new].map(|it| contact.admit(it, true, now)),
+        [&refuted, &new, &processes, &new].map(|it| contact.admit(it, true, now)),
         [Membership::Moved, Membership::Peer, Membership::Peer, Membership::Moved]
     );
 }
@@ -115,7 +115,7 @@ fn a_silent_peer_counts_as_old_only_if_it_has_not_just_frozen() {
         if is_refused {
             contact.stream_failed(Message, None, &refused);
         }
-        contact.judge(Finding::Silent, now + Duration::from_secs(seconds));
+        contact.record_finding(Finding::Silent, now + Duration::from_secs(seconds));
         assert_eq!(contact.is_old(), Some(is_old), "{end}, {is_refused}, {seconds} s");
     }
 }
@@ -127,7 +127,7 @@ fn a_request_of_the_peer_ends_the_wait_for_the_first_dial() {
     contact.asked(None, now);
     assert_eq!(contact.is_presumed_old(), Some(false));
     // A request may come from a process that has since gone back to the old network. So it changes no verdict.
-    contact.judge(Finding::Other, now);
+    contact.record_finding(Finding::Other, now);
     contact.asked(None, now);
     assert_eq!(contact.is_presumed_old(), Some(true));
 }
@@ -140,7 +140,7 @@ fn a_slow_first_lookup_counts_as_the_old_network_until_its_dial_ends() {
         let (mut contact, now) = contact(&[1]);
         contact.lookup_is_slow();
         assert_eq!((contact.is_old(), contact.is_presumed_old()), (None, Some(true)));
-        contact.judge(finding, now);
+        contact.record_finding(finding, now);
         assert_eq!([contact.is_old(), contact.is_presumed_old()], [Some(is_old); 2]);
     }
 }
@@ -173,7 +173,7 @@ fn only_the_last_process_found_is_admitted_while_it_answers() {
                     behind = claim.process;
                     contact.found(url, behind);
                 }
-                1 => contact.judge(Finding::Other, now),
+                1 => contact.record_finding(Finding::Other, now),
                 _ => {
                     let is_admitted = contact.admit(&claim, true, now) == Membership::Peer;
                     assert_eq!(is_admitted, claim.process == behind, "seed {seed}");

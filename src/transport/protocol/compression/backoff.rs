@@ -3,7 +3,7 @@
 //! After an attempt that saves too little, the next bytes are sent uncompressed. This pause grows with each
 //! failure. So only 1 in 257 bytes of encrypted or already compressed data reaches the compressor.
 //!
-//! `packer.rs` and `part.rs` compress.
+//! `compressor.rs` and `part.rs` compress.
 
 /// An attempt fails unless it saves more than `1 / SAVING_FRACTION` of its input.
 const SAVING_FRACTION: usize = 8;
@@ -46,16 +46,16 @@ impl Backoff {
         if self.factor == 0 { len } else { len.min(RETRY_BYTES_MAX) }
     }
 
-    /// Records that `plain` bytes were compressed to `packed` bytes. Returns whether that saved enough.
-    pub(super) fn record(&mut self, plain: usize, packed: usize) -> bool {
+    /// Records that `plain` bytes were compressed to `compressed` bytes. Returns whether that saved enough.
+    pub(super) fn record(&mut self, plain: usize, compressed: usize) -> bool {
         let goal = plain - plain / SAVING_FRACTION;
-        if packed >= goal {
-            self.shortfall_bytes = packed - goal;
+        if compressed >= goal {
+            self.shortfall_bytes = compressed - goal;
             self.factor = (self.factor * 4).clamp(1, FACTOR_MAX);
             self.pause_bytes = (plain * self.factor).min(PAUSE_BYTES_MAX);
             return false;
         }
-        self.shortfall_bytes = self.shortfall_bytes.saturating_sub(goal - packed);
+        self.shortfall_bytes = self.shortfall_bytes.saturating_sub(goal - compressed);
         if self.shortfall_bytes == 0 {
             self.factor = 0;
         }

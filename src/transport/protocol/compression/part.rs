@@ -11,36 +11,36 @@ use zstd_safe::{CCtx, compress_bound};
 
 /// The compressor of one snapshot.
 #[derive(Default)]
-pub(crate) struct PartPacker {
+pub(crate) struct PartCompressor {
     context: CCtx<'static>,
     backoff: Backoff,
 }
 
-impl PartPacker {
+impl PartCompressor {
     /// Returns the compressed part, or `None` if the part is better sent as it is.
-    pub(crate) fn pack(&mut self, part: &[u8]) -> Option<Vec<u8>> {
+    pub(crate) fn compress(&mut self, part: &[u8]) -> Option<Vec<u8>> {
         if part.is_empty() || self.backoff.skips(part.len()) {
             return None;
         }
         // After a failure, try a short sample first. So one incompressible value does not disable compression for the rest of the database.
         let (sample, rest) = part.split_at(self.backoff.attempt_bytes(part.len()));
-        let packed = self.attempt(sample)?;
-        if rest.is_empty() { Some(packed) } else { self.attempt(part) }
+        let compressed = self.attempt(sample)?;
+        if rest.is_empty() { Some(compressed) } else { self.attempt(part) }
     }
 
     fn attempt(&mut self, plain: &[u8]) -> Option<Vec<u8>> {
-        let mut packed = Vec::with_capacity(compress_bound(plain.len()));
-        self.context.compress(&mut packed, plain, LEVEL).ok()?;
-        packed.shrink_to_fit();
-        self.backoff.record(plain.len(), packed.len()).then_some(packed)
+        let mut compressed = Vec::with_capacity(compress_bound(plain.len()));
+        self.context.compress(&mut compressed, plain, LEVEL).ok()?;
+        compressed.shrink_to_fit();
+        self.backoff.record(plain.len(), compressed.len()).then_some(compressed)
     }
 }
 
 /// Decompresses a part. Returns `None` if it is invalid, empty or longer than `PART_BYTES_MAX`.
 ///
 /// zstd uses the output buffer as its window, so no frame can request more memory.
-pub(crate) fn unpack_part(packed: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn decompress_part(compressed: &[u8]) -> Option<Vec<u8>> {
     let mut part = Vec::with_capacity(PART_BYTES_MAX);
-    let len = zstd_safe::decompress(&mut part, packed).ok()?;
+    let len = zstd_safe::decompress(&mut part, compressed).ok()?;
     (1..=PART_BYTES_MAX).contains(&len).then_some(part)
 }

@@ -1,8 +1,8 @@
-//! The limits of the unpackers, and the back-off.
+//! The limits of the decompressors, and the back-off.
 
 use super::*;
 use crate::buf::WriteQueue;
-use crate::transport::PackError;
+use crate::transport::CompressionError;
 use crate::transport::protocol::snapshot_part::PART_BYTES_MAX;
 use bytes::Buf;
 use zstd_safe::{CCtx, CParameter, InBuffer, OutBuffer};
@@ -17,29 +17,29 @@ fn text(len: usize) -> Vec<u8> {
     (0..).flat_map(|at| format!("\"name\":\"web-{at}\",").into_bytes()).take(len).collect()
 }
 
-/// Packs a batch as the writer does. Returns the packs, and how many bytes have reached the compressor.
-fn pack(packer: &mut Packer, mut batch: &[u8]) -> (Vec<u8>, usize) {
+/// Compresses a batch as the writer does. Returns the sections, and how many bytes have reached the compressor.
+fn compress(compressor: &mut Compressor, mut batch: &[u8]) -> (Vec<u8>, usize) {
     let (mut out, mut tried) = (WriteQueue::new(), 0);
-    while !batch.is_empty() && !packer.stores(batch.len()) {
+    while !batch.is_empty() && !compressor.stores(batch.len()) {
         let len = batch.len();
-        tried += packer.pack(&mut batch, len, &mut out).unwrap();
+        tried += compressor.compress(&mut batch, len, &mut out).unwrap();
     }
-    let mut packs = out.chunk().to_vec();
+    let mut sections = out.chunk().to_vec();
     if !batch.is_empty() {
-        packs.extend_from_slice(&stored_prefix(batch.len()));
-        packs.extend_from_slice(batch);
+        sections.extend_from_slice(&stored_prefix(batch.len()));
+        sections.extend_from_slice(batch);
     }
-    (packs, tried)
+    (sections, tried)
 }
 
-fn unpack<'a>(
-    unpacker: &mut Unpacker,
+fn decompress<'a>(
+    decompressor: &mut Decompressor,
     pieces: impl IntoIterator<Item = &'a [u8]>,
     bytes_max: usize,
-) -> Result<Vec<u8>, PackError> {
+) -> Result<Vec<u8>, CompressionError> {
     let mut stream = Vec::new();
     for mut piece in pieces {
-        while let bytes @ [_, ..] = unpacker.next(&mut piece, bytes_max)? {
+        while let bytes @ [_, ..] = decompressor.next(&mut piece, bytes_max)? {
             stream.extend_from_slice(bytes);
         }
         assert!(piece.is_empty());
@@ -47,86 +47,91 @@ fn unpack<'a>(
     Ok(stream)
 }
 
-/// Returns one compressed pack of a sender that ignores the limits.
-fn foreign_pack(plain: &[u8], window_log: u32) -> Vec<u8> {
-    let (mut context, mut packed) = (CCtx::create(), Vec::with_capacity(1 << 20));
+/// Returns one compressed section of a sender that ignores the limits.
+fn foreign_section(plain: &[u8], window_log: u32) -> Vec<u8> {
+    let (mut context, mut compressed) = (CCtx::create(), Vec::with_capacity(1 << 20));
     context.set_parameter(CParameter::WindowLog(window_log)).unwrap();
-    let (mut output, mut input) = (OutBuffer::around(&mut packed), InBuffer::around(plain));
+    let (mut output, mut input) = (OutBuffer::around(&mut compressed), InBuffer::around(plain));
     while input.pos() < plain.len() {
         context.compress_stream(&mut output, &mut input).unwrap();
     }
     assert_eq!(context.flush_stream(&mut output), Ok(0));
-    [&prefix(COMPRESSED, packed.len())[..], &packed].concat()
+    [&prefix(COMPRESSED, compressed.len())[..], &compressed].concat()
 }
 
 #[test]
-fn unpacks_a_stream_however_it_is_cut() {
+fn decompresses_a_stream_however_it_is_cut() {
     let noise = random(&mut fastrand::Rng::with_seed(1), 200);
     let batches = [text(900), vec![0], noise.clone(), noise, text(3000)];
-    let mut packer = Packer::new();
-    let packs: Vec<u8> = batches.iter().flat_map(|batch| pack(&mut packer, batch).0).collect();
-    let cuts = (0..=packs.len()).map(|cut| <[_; 2]>::from(packs.split_at(cut)).to_vec());
-    for pieces in cuts.chain([packs.chunks(1).collect()]) {
+    let mut compressor = Compressor::new();
+    let sections: Vec<u8> =
+        batches.iter().flat_map(|batch| compress(&mut compressor, batch).0).collect();
+    let cuts = (0..=sections.len()).map(|cut| <[_; 2]>::from(sections.split_at(cut)).to_vec());
+    for pieces in cuts.chain([sections.chunks(1).collect()]) {
         for bytes_max in [7, 900, usize::MAX] {
-            let mut unpacker = Unpacker::default();
-            assert_eq!(unpack(&mut unpacker, pieces.clone(), bytes_max), Ok(batches.concat()));
-            assert!(unpacker.is_between_packs());
+            let mut decompressor = Decompressor::default();
+            assert_eq!(
+                decompress(&mut decompressor, pieces.clone(), bytes_max),
+                Ok(batches.concat())
+            );
+            assert!(decompressor.is_between_sections());
         }
     }
 }
 
 #[test]
-fn unpacks_the_example_of_the_documentation() {
-    let packs = crate::hex_example(include_str!("mod.rs"));
-    assert_eq!(unpack(&mut Unpacker::default(), [&packs[..]], 99), Ok(vec![0; 4]));
+fn decompresses_the_example_of_the_documentation() {
+    let sections = crate::hex_example(include_str!("mod.rs"));
+    assert_eq!(decompress(&mut Decompressor::default(), [&sections[..]], 99), Ok(vec![0; 4]));
 }
 
 #[test]
 fn a_batch_refers_to_earlier_ones() {
     let batch = [random(&mut fastrand::Rng::with_seed(1), 1000), text(1000)].concat();
-    let mut packer = Packer::new();
-    let [first, second] = [(); 2].map(|()| pack(&mut packer, &batch).0.len());
+    let mut compressor = Compressor::new();
+    let [first, second] = [(); 2].map(|()| compress(&mut compressor, &batch).0.len());
     assert!(first > 1000 && second < 50, "{first}, {second}");
 }
 
 #[test]
 fn refuses_what_exceeds_a_limit_and_keeps_the_error() {
     assert!(zstd_safe::compress_bound(PLAIN_BYTES_MAX) <= COMPRESSED_BYTES_MAX);
-    let whole_frame = PartPacker::default().pack(&text(999)).unwrap();
-    for (packs, why) in [
-        (foreign_pack(&vec![0; PLAIN_BYTES_MAX + 1], WINDOW_LOG), PackError::Expansion),
+    let whole_frame = PartCompressor::default().compress(&text(999)).unwrap();
+    for (sections, why) in [
+        (foreign_section(&vec![0; PLAIN_BYTES_MAX + 1], WINDOW_LOG), CompressionError::Expansion),
         (
-            foreign_pack(&text(999), WINDOW_LOG + 1),
-            PackError::Zstandard("Frame requires too much memory for decoding"),
+            foreign_section(&text(999), WINDOW_LOG + 1),
+            CompressionError::Zstandard("Frame requires too much memory for decoding"),
         ),
         (
             [&prefix(COMPRESSED, whole_frame.len())[..], &whole_frame].concat(),
-            PackError::FrameEnded,
+            CompressionError::FrameEnded,
         ),
         (
             [&prefix(COMPRESSED, 9)[..], &[7; 9]].concat(),
-            PackError::Zstandard("Unknown frame descriptor"),
+            CompressionError::Zstandard("Unknown frame descriptor"),
         ),
-        (prefix(STORED, 0).to_vec(), PackError::Length),
-        (prefix(STORED, STORED_BYTES_MAX + 1).to_vec(), PackError::Length),
-        (prefix(COMPRESSED, COMPRESSED_BYTES_MAX + 1).to_vec(), PackError::Length),
-        (prefix(2, 1).to_vec(), PackError::UnknownKind),
+        (prefix(STORED, 0).to_vec(), CompressionError::Length),
+        (prefix(STORED, STORED_BYTES_MAX + 1).to_vec(), CompressionError::Length),
+        (prefix(COMPRESSED, COMPRESSED_BYTES_MAX + 1).to_vec(), CompressionError::Length),
+        (prefix(2, 1).to_vec(), CompressionError::UnknownKind),
     ] {
-        let mut unpacker = Unpacker::default();
-        let error = unpack(&mut unpacker, [&packs[..]], usize::MAX).unwrap_err();
+        let mut decompressor = Decompressor::default();
+        let error = decompress(&mut decompressor, [&sections[..]], usize::MAX).unwrap_err();
         assert_eq!(error, why);
-        assert_eq!(unpacker.next(&mut &[][..], 1), Err(error));
+        assert_eq!(decompressor.next(&mut &[][..], 1), Err(error));
     }
 }
 
 /// zstd takes its memory from C's allocator, which the test of allocations does not see.
 #[test]
-fn the_contexts_keep_their_size_after_the_first_pack() {
-    let (mut packer, mut unpacker, mut sizes) = (Packer::new(), Unpacker::default(), Vec::new());
+fn the_contexts_keep_their_size_after_the_first_section() {
+    let (mut compressor, mut decompressor, mut sizes) =
+        (Compressor::new(), Decompressor::default(), Vec::new());
     for len in [200, 1 << 20, 5000, 300_000] {
-        let (packs, _) = pack(&mut packer, &text(len));
-        assert!(unpack(&mut unpacker, [&packs[..]], usize::MAX) == Ok(text(len)));
-        sizes.push((packer.context.sizeof(), unpacker.context.sizeof()));
+        let (sections, _) = compress(&mut compressor, &text(len));
+        assert!(decompress(&mut decompressor, [&sections[..]], usize::MAX) == Ok(text(len)));
+        sizes.push((compressor.context.sizeof(), decompressor.context.sizeof()));
     }
     sizes.dedup();
     let [(sender, receiver)] = sizes[..] else { panic!("{sizes:?}") };
@@ -137,21 +142,23 @@ fn the_contexts_keep_their_size_after_the_first_pack() {
 fn tries_less_than_a_hundredth_of_random_bytes_and_recovers() {
     let mut rng = fastrand::Rng::with_seed(1);
     for (len, count) in [(200, 5000), (4000, 2000), (1 << 20, 32)] {
-        let mut packer = Packer::new();
-        let tried: usize = (0..count).map(|_| pack(&mut packer, &random(&mut rng, len)).1).sum();
+        let mut compressor = Compressor::new();
+        let tried: usize =
+            (0..count).map(|_| compress(&mut compressor, &random(&mut rng, len)).1).sum();
         assert!(tried * 100 < len * count, "{tried} bytes in batches of {len}");
         let batch = text(len);
-        let stored = (0..1000).take_while(|_| pack(&mut packer, &batch).1 == 0).count();
+        let stored = (0..1000).take_while(|_| compress(&mut compressor, &batch).1 == 0).count();
         assert!(stored <= 256 && stored * len <= 4 << 20, "{stored} batches of {len}");
-        assert_eq!(pack(&mut packer, &batch).1, len);
+        assert_eq!(compress(&mut compressor, &batch).1, len);
     }
 }
 
 #[test]
 fn short_batches_that_shrink_do_not_end_the_pauses() {
-    let (mut packer, mut rng, mut tried) = (Packer::new(), fastrand::Rng::with_seed(1), 0);
+    let (mut compressor, mut rng, mut tried) = (Compressor::new(), fastrand::Rng::with_seed(1), 0);
     for _ in 0..2000 {
-        tried += pack(&mut packer, &random(&mut rng, 4000)).1 + pack(&mut packer, &text(150)).1;
+        tried += compress(&mut compressor, &random(&mut rng, 4000)).1
+            + compress(&mut compressor, &text(150)).1;
     }
     assert!(tried * 100 < 4000 * 2000, "{tried}");
 }
@@ -161,9 +168,9 @@ fn short_batches_that_shrink_do_not_end_the_pauses() {
 fn short_input_saves_little() {
     let heartbeats = &include_bytes!("../../../../testdata/captures/leader-message.bin")[..];
     for (len, cited) in [(64, 43), (128, 96)] {
-        let (mut packer, mut out) = (Packer::new(), WriteQueue::new());
+        let (mut compressor, mut out) = (Compressor::new(), WriteQueue::new());
         for mut piece in heartbeats.chunks_exact(len) {
-            packer.pack(&mut piece, len, &mut out).unwrap();
+            compressor.compress(&mut piece, len, &mut out).unwrap();
         }
         let saved = len + PREFIX_BYTES - out.len() / (heartbeats.len() / len);
         assert!(saved.abs_diff(cited) * 10 <= cited, "{len} bytes save {saved}, not {cited}");
@@ -172,17 +179,17 @@ fn short_input_saves_little() {
 
 #[test]
 fn a_snapshot_pauses_after_random_parts_and_recovers() {
-    let (mut packer, mut rng) = (PartPacker::default(), fastrand::Rng::with_seed(1));
-    assert!((0..12).all(|_| packer.pack(&random(&mut rng, PART_BYTES_MAX)).is_none()));
+    let (mut compressor, mut rng) = (PartCompressor::default(), fastrand::Rng::with_seed(1));
+    assert!((0..12).all(|_| compressor.compress(&random(&mut rng, PART_BYTES_MAX)).is_none()));
     let part = text(PART_BYTES_MAX);
-    let skipped = (0..99).take_while(|_| packer.pack(&part).is_none()).count();
+    let skipped = (0..99).take_while(|_| compressor.compress(&part).is_none()).count();
     assert!((1..=16).contains(&skipped), "{skipped}");
-    assert!(unpack_part(&packer.pack(&part).unwrap()) == Some(part));
+    assert!(decompress_part(&compressor.compress(&part).unwrap()) == Some(part));
 }
 
 #[test]
 fn refuses_a_part_that_expands_beyond_the_limit() {
-    let bomb = PartPacker::default().pack(&vec![0; PART_BYTES_MAX + 1]).unwrap();
-    assert_eq!(unpack_part(&bomb), None);
-    assert_eq!(unpack_part(b"no frame"), None);
+    let bomb = PartCompressor::default().compress(&vec![0; PART_BYTES_MAX + 1]).unwrap();
+    assert_eq!(decompress_part(&bomb), None);
+    assert_eq!(decompress_part(b"no frame"), None);
 }

@@ -54,13 +54,14 @@ pub(crate) fn secret_proof(input: &[u8], _: &Env) {
 
 /// Runs an exchange in which the header with the position `at` changes.
 fn check(is_member: bool, at: usize, is_inside: bool, change: Change<'_>) {
-    let mut link = Link { at, is_inside, change, passed: 0, is_damaged: false, is_forged: false };
+    let mut link =
+        CallLink { at, is_inside, change, passed: 0, is_damaged: false, is_forged: false };
     let is_admitted = exchange(is_member, &mut link).is_some();
     assert!(is_admitted || !is_member || link.is_damaged, "a member is refused");
 }
 
 /// Returns `None` as soon as one side gives up.
-fn exchange(is_member: bool, link: &mut Link<'_>) -> Option<()> {
+fn exchange(is_member: bool, link: &mut CallLink<'_>) -> Option<()> {
     let ([own, member, stranger], mut gate) = (&*KEYRINGS, Gate::default());
     let prover = Prover::all(if is_member { member } else { stranger }, MemberId(1)).ok()?.pop()?;
 
@@ -86,7 +87,7 @@ fn exchange(is_member: bool, link: &mut Link<'_>) -> Option<()> {
 }
 
 /// The connection between the two sides.
-struct Link<'a> {
+struct CallLink<'a> {
     at: usize,
     is_inside: bool,
     change: Change<'a>,
@@ -97,7 +98,7 @@ struct Link<'a> {
     is_forged: bool,
 }
 
-impl Link<'_> {
+impl CallLink<'_> {
     /// Returns the next header as it arrives, or `None` if the parser of HTTP would reject it.
     fn pass(&mut self, sent: &str) -> Option<Headers> {
         let (name, prefix) = *HEADERS.get(self.passed)?;

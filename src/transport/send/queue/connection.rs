@@ -3,8 +3,8 @@
 //! The socket stays with `writer.rs`. The queue knows a connection by its number.
 
 use super::{
-    BULK, BatchFormat, Close, Connection, Encoder, SPARE_IDLE, SendQueue, Shares, State,
-    TakenBatch, URGENT, wake,
+    AttachedConnection, BULK, BatchFormat, Close, Encoder, QueueState, SPARE_IDLE, SendQueue,
+    Shares, TakenBatch, URGENT, wake,
 };
 use crate::transport::{ConnectionError, QueueLevel};
 use std::sync::atomic::Ordering;
@@ -25,7 +25,7 @@ impl SendQueue {
         state.connections += 1;
         let number = state.connections;
         let (commits, deferral) = Default::default();
-        state.connection = Some(Connection {
+        state.connection = Some(AttachedConnection {
             number,
             encoder,
             format,
@@ -102,7 +102,7 @@ impl SendQueue {
     }
 
     /// Detaches the connection and drops its queued messages. Returns the waker of its writer.
-    pub(super) fn detach(&self, state: &mut State) -> Option<Waker> {
+    pub(super) fn detach(&self, state: &mut QueueState) -> Option<Waker> {
         let connection = state.connection.take()?;
         self.attached.store(0, Ordering::Release);
         for lane in [URGENT, BULK] {

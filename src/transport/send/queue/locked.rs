@@ -1,6 +1,6 @@
 //! Adds messages to a send queue. A sender can lock the queue once, and then add many messages.
 
-use super::{BULK, Lane, SendQueue, Sending, State, URGENT, recycle};
+use super::{BULK, Lane, QueueState, SendQueue, Sending, URGENT, recycle};
 use crate::GroupId;
 use crate::error::EncodeErrorKind;
 use crate::raftpb::RaftMessage;
@@ -20,9 +20,9 @@ const BUSY_BYTES: usize = BULK_BYTES_MAX;
 const DEFERRED_BYTES_MAX: usize = 128 << 10;
 
 /// A locked send queue. On drop, it unlocks the queue, and then wakes the writer task if necessary.
-pub(crate) struct Locked<'a> {
+pub(crate) struct LockedQueue<'a> {
     queue: &'a SendQueue,
-    state: MutexGuard<'a, State>,
+    state: MutexGuard<'a, QueueState>,
     /// This field must come after `state`. Then the lock is released before the writer wakes up.
     writer: WakeOnDrop,
 }
@@ -38,16 +38,16 @@ impl Drop for WakeOnDrop {
 
 impl SendQueue {
     #[inline]
-    pub(crate) fn lock(&self) -> Locked<'_> {
-        Locked { queue: self, state: self.state(), writer: WakeOnDrop(None) }
+    pub(crate) fn lock(&self) -> LockedQueue<'_> {
+        LockedQueue { queue: self, state: self.state(), writer: WakeOnDrop(None) }
     }
 
     /// Returns the lock of this queue, and stores it in `held`. If `held` has the lock of another queue, that lock is released first.
     #[inline]
     pub(crate) fn lock_in<'a, 'b>(
         &'a self,
-        held: &'b mut Option<Locked<'a>>,
-    ) -> &'b mut Locked<'a> {
+        held: &'b mut Option<LockedQueue<'a>>,
+    ) -> &'b mut LockedQueue<'a> {
         if held.as_ref().is_some_and(|it| !std::ptr::eq(it.queue, self)) {
             *held = None;
         }
@@ -55,7 +55,7 @@ impl SendQueue {
     }
 }
 
-impl Locked<'_> {
+impl LockedQueue<'_> {
     /// Encodes `message` into the last batch of its lane. It is not written before the wait `after` is over.
     #[inline]
     pub(crate) fn push<M: RaftMessage>(
@@ -139,7 +139,7 @@ impl Locked<'_> {
         class: MessageClass,
         Sending { group, ignores_limits, .. }: Sending,
     ) -> Result<(), SendError> {
-        let (queue, State { connection, lanes, .. }) = (self.queue, &mut *self.state);
+        let (queue, QueueState { connection, lanes, .. }) = (self.queue, &mut *self.state);
         let urgent_started = lanes[URGENT].started;
         let Lane { batches, level, shares, .. } = &mut lanes[lane_index];
         let (Some(connection), Some(batch)) = (connection, batches.back_mut()) else {
@@ -210,9 +210,11 @@ impl Locked<'_> {
     pub(crate) fn defer<M: RaftMessage>(&mut self, append: &M) -> bool {
         let (head, count, now) = (append.head(), append.entries().len(), Instant::now());
         let entry_bytes = payload_bytes(append) / count.max(1);
-        let (limits, State { connection, lanes, .. }) = (self.queue.limits, &mut *self.state);
+        let (limits, QueueState { connection, lanes, .. }) = (self.queue.limits, &mut *self.state);
         let QueueLevel { messages, bytes } = lanes[URGENT].level + lanes[BULK].level;
-        let Some(super::Connection { commits, deferral, .. }) = connection else { return false };
+        let Some(super::AttachedConnection { commits, deferral, .. }) = connection else {
+            return false;
+        };
         commits.record(now, head.index.saturating_add(count as u64), head.commit);
         // Only an append with entries starts a deferral. Do not defer if other groups would wait, or the queue could fill up.
         (deferral.is_on() || (count > 0 && (messages == 0 || !self.queue.has_groups)))

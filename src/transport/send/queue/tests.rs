@@ -9,7 +9,8 @@ use crate::transport::protocol::stream_codec::StreamCodec;
 use bytes::Bytes;
 use std::assert_matches;
 
-const FORMAT: BatchFormat = BatchFormat { is_chunked: true, is_vectored: true, is_packed: false };
+const FORMAT: BatchFormat =
+    BatchFormat { is_chunked: true, is_vectored: true, is_compressed: false };
 const PLAIN: Sending = Sending::of(GroupId(0));
 
 fn queue() -> SendQueue {

@@ -141,7 +141,7 @@ impl<M: TransportMessage> Delivery<'_, M> {
     #[inline(always)]
     fn admit(&mut self, head: &Head, tally: &mut Tally) -> Option<MessageClass> {
         if head.is_link_heartbeat() {
-            self.peer.receipts.receive(head);
+            self.peer.progress.receive(head);
             self.decoder.tick();
             return None;
         }

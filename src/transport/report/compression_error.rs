@@ -1,28 +1,28 @@
 //! What can be wrong with a compressed body. The type also exists without the feature `compression`.
 //!
-//! `protocol/compression/unpacker.rs` checks the packs.
+//! `protocol/compression/decompressor.rs` checks the sections.
 
 use std::fmt;
 
-/// What is invalid in a compressed body. `docs/wire.md` describes its packs.
+/// What is invalid in a compressed body. `docs/wire.md` describes its sections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum PackError {
-    /// A pack is neither stored nor compressed.
+pub enum CompressionError {
+    /// A section is neither stored nor compressed.
     UnknownKind,
-    /// A pack is empty, or longer than a sender may make it.
+    /// A section is empty, or longer than a sender may make it.
     Length,
-    /// A compressed pack expands to more than 128 KiB.
+    /// A compressed section expands to more than 128 KiB.
     Expansion,
     /// The Zstandard frame has ended. It must stay open for the whole body.
     FrameEnded,
     /// Zstandard rejected the data with this error message.
     Zstandard(&'static str),
-    /// The body ends within a pack or within its message.
+    /// The body ends within a section or within its message.
     Truncated,
 }
 
-impl fmt::Display for PackError {
+impl fmt::Display for CompressionError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::UnknownKind => "a pack has an unknown kind",
@@ -35,4 +35,4 @@ impl fmt::Display for PackError {
     }
 }
 
-impl std::error::Error for PackError {}
+impl std::error::Error for CompressionError {}

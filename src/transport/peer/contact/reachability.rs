@@ -5,7 +5,7 @@ use crate::transport::{ConnectionError, PeerUrl};
 use tokio::time::Instant;
 
 #[derive(Debug, Default)]
-pub(super) struct Reach {
+pub(super) struct Reachability {
     /// The fault and the text of the last failure. A dialed stream clears it.
     pub(super) failure: Option<(Option<Fault>, String)>,
     /// For each dialed address, whether a server of the old network has answered. `None` if the dial could not tell.
@@ -20,7 +20,7 @@ pub(super) struct Reach {
     pub(super) failed_urls: Vec<PeerUrl>,
 }
 
-impl Reach {
+impl Reachability {
     pub(super) fn stream_opened(&mut self) {
         self.had_stream = true;
         self.old_servers.clear();
@@ -39,7 +39,7 @@ impl Reach {
             _ => error.fault(),
         };
         let urls = url.map(std::slice::from_ref).unwrap_or_default();
-        self.failure = Some((fault, format!("{error}{}", circumstances(urls, difference))));
+        self.failure = Some((fault, format!("{error}{}", dial_details(urls, difference))));
     }
 
     /// Records whether an old server has answered at `url`. It forgets each address for which `is_current` is false.
@@ -56,7 +56,7 @@ impl Reach {
 
     /// Whether a peer that counts as old is alive.
     ///
-    /// A dead or frozen raftwire node looks like an old server that never answers. So a peer that has had a stream
+    /// A dead or frozen raftwire member looks like an old server that never answers. So a peer that has had a stream
     /// counts as alive only once an old server answers at its address.
     pub(super) fn is_old_alive(&self) -> Option<bool> {
         let has = |answer| self.old_servers.iter().any(|it| it.1 == answer);
@@ -66,7 +66,7 @@ impl Reach {
 }
 
 /// Returns a suffix for the text of an error, such as ` (dialed http://a:1: its cluster id is 2, and ours is 1)`.
-pub(crate) fn circumstances(urls: &[PeerUrl], difference: Option<&str>) -> String {
+pub(crate) fn dial_details(urls: &[PeerUrl], difference: Option<&str>) -> String {
     let dialed = Vec::from_iter(urls.iter().map(ToString::to_string)).join(" or ");
     match difference {
         _ if urls.is_empty() => String::new(),

@@ -26,26 +26,26 @@ pub(crate) struct Claim {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Occupant {
-    pub(super) process: Option<Process>,
-    /// Where `process` has answered.
+pub(super) struct Processes {
+    pub(super) current: Option<Process>,
+    /// Where `current` has answered.
     url: Option<PeerUrl>,
     /// The processes whose address another one has taken, newest first.
     superseded: Vec<Process>,
     /// Another process may have taken the address.
     pub(super) is_doubted: bool,
-    /// True if a check of the address got no answer. The streams of `process` may then be dead, although they look open.
+    /// True if a check of the address got no answer. The streams of `current` may then be dead, although they look open.
     pub(super) is_mute: bool,
-    /// The other processes that have asked for streams, newest first. Each has a flag: whether the occupant was heard since then.
+    /// The other processes that have asked for streams, newest first. Each has a flag: whether the current process was heard since then.
     rivals: Vec<(Process, bool)>,
     /// When a request of a replaced process last caused a check of the address.
     last_rare_doubt: Option<Instant>,
 }
 
-impl Occupant {
+impl Processes {
     /// Returns whether another process has answered before.
     pub(super) fn found(&mut self, url: &PeerUrl, process: Option<Process>) -> bool {
-        let before = std::mem::replace(&mut self.process, process);
+        let before = std::mem::replace(&mut self.current, process);
         self.refute_rivals();
         let last_url = self.url.replace(url.clone());
         self.superseded.retain(|it| Some(*it) != process);
@@ -60,13 +60,13 @@ impl Occupant {
         true
     }
 
-    /// Records that the occupant is alive.
+    /// Records that the current process is alive.
     pub(super) fn refute_rivals(&mut self) {
         self.is_mute = false;
         self.rivals.iter_mut().for_each(|(_, is_refuted)| *is_refuted = true);
     }
 
-    /// Records that `rival` asks for a stream. Returns whether it may be the successor of an occupant that is dead.
+    /// Records that `rival` asks for a stream. Returns whether it may be the successor of a dead current process.
     ///
     /// Only the first check counts for each rival. If later checks counted, one lost packet would let an old pod take over the streams.
     pub(super) fn yields_to(&mut self, rival: Process) -> bool {
@@ -93,6 +93,6 @@ impl Occupant {
 
     /// Asks for a check of which process answers. Returns false if one is already due, or if the process sends no id.
     pub(super) fn doubt(&mut self) -> bool {
-        self.process.is_some() && !std::mem::replace(&mut self.is_doubted, true)
+        self.current.is_some() && !std::mem::replace(&mut self.is_doubted, true)
     }
 }

@@ -1,8 +1,8 @@
-//! Turns packs into the bytes of a stream.
+//! Turns sections into the bytes of a stream.
 //!
-//! The caller asks for the bytes piece by piece. So a pack that expands to many bytes takes no more memory than another one.
+//! The caller asks for the bytes piece by piece. So a section that expands to many bytes takes no more memory than another one.
 //!
-//! `streams/unpacking.rs` and `pipeline/receiver.rs` supply the packs.
+//! `streams/decompression.rs` and `pipeline/receiver.rs` supply the sections.
 
 use super::{
     COMPRESSED, COMPRESSED_BYTES_MAX, PLAIN_BYTES_MAX, PREFIX_BYTES, STATE_BYTES, STORED,
@@ -10,7 +10,7 @@ use super::{
 };
 use crate::buf::{Charge, Pool, Reader};
 use crate::error::{DecodeError, DecodeErrorKind};
-use crate::transport::PackError;
+use crate::transport::CompressionError;
 use crate::transport::protocol::MEMORY_RETRY;
 use std::fmt;
 use tokio::time::{Instant, sleep};
@@ -22,7 +22,7 @@ const PIECE_BYTES: usize = 32 << 10;
 /// The decompressor of one connection.
 ///
 /// After each read, call [`next`](Self::next) until its result is empty. After an error, close the connection.
-pub struct Unpacker {
+pub struct Decompressor {
     pub(super) context: DCtx<'static>,
     state: State,
     piece: Box<[u8]>,
@@ -35,48 +35,48 @@ enum State {
         bytes: u64,
         len: usize,
     },
-    /// In a stored pack.
+    /// In a stored section.
     Stored {
         left: usize,
     },
-    /// In a compressed pack, which has expanded to `plain` bytes so far.
+    /// In a compressed section, which has expanded to `plain` bytes so far.
     Compressed {
         left: usize,
         plain: usize,
         may_have_more: bool,
     },
-    Failed(PackError),
+    Failed(CompressionError),
 }
 
-const BETWEEN_PACKS: State = State::Prefix { bytes: 0, len: 0 };
+const BETWEEN_SECTIONS: State = State::Prefix { bytes: 0, len: 0 };
 
-impl Default for Unpacker {
+impl Default for Decompressor {
     fn default() -> Self {
         let mut context = DCtx::create();
         let window = DParameter::WindowLogMax(WINDOW_LOG);
         context.set_parameter(window).expect("the constant is within zstd's bounds");
-        Self { context, state: BETWEEN_PACKS, piece: vec![0; PIECE_BYTES].into() }
+        Self { context, state: BETWEEN_SECTIONS, piece: vec![0; PIECE_BYTES].into() }
     }
 }
 
-impl Unpacker {
+impl Decompressor {
     /// Removes bytes from the front of `input`, and returns up to `bytes_max` bytes of the stream.
     ///
     /// `bytes_max` must not be 0. The result is empty once `input` is empty and all its contents were returned.
     ///
     /// # Errors
     ///
-    /// A pack is invalid or exceeds a limit. Every further call returns the same error.
+    /// A section is invalid or exceeds a limit. Every further call returns the same error.
     pub fn next<'a, 'i: 'a>(
         &'a mut self,
         input: &mut &'i [u8],
         bytes_max: usize,
-    ) -> Result<&'a [u8], PackError> {
+    ) -> Result<&'a [u8], CompressionError> {
         loop {
             self.state = match self.state {
                 State::Failed(error) => return Err(error),
                 State::Stored { left: 0 }
-                | State::Compressed { left: 0, may_have_more: false, .. } => BETWEEN_PACKS,
+                | State::Compressed { left: 0, may_have_more: false, .. } => BETWEEN_SECTIONS,
                 State::Prefix { bytes, len: PREFIX_BYTES } => State::after_prefix(bytes),
                 State::Prefix { bytes, len } => match take(input, 1).first() {
                     Some(byte) => {
@@ -111,17 +111,17 @@ impl Unpacker {
         left: usize,
         plain: usize,
         bytes_max: usize,
-    ) -> Result<usize, PackError> {
+    ) -> Result<usize, CompressionError> {
         let room = bytes_max.min(PIECE_BYTES);
         let mut output = OutBuffer::around(self.piece.split_at_mut(room).0);
-        let mut packed = InBuffer::around(take(&mut { *input }, left));
-        let wanted = self.context.decompress_stream(&mut output, &mut packed);
-        if wanted.map_err(|code| PackError::Zstandard(get_error_name(code)))? == 0 {
-            return Err(PackError::FrameEnded);
+        let mut compressed = InBuffer::around(take(&mut { *input }, left));
+        let wanted = self.context.decompress_stream(&mut output, &mut compressed);
+        if wanted.map_err(|code| CompressionError::Zstandard(get_error_name(code)))? == 0 {
+            return Err(CompressionError::FrameEnded);
         }
-        let (taken, len) = (packed.pos(), output.pos());
+        let (taken, len) = (compressed.pos(), output.pos());
         if plain + len > PLAIN_BYTES_MAX {
-            return Err(PackError::Expansion);
+            return Err(CompressionError::Expansion);
         }
         take(input, taken);
         self.state = State::Compressed {
@@ -132,7 +132,7 @@ impl Unpacker {
         Ok(len)
     }
 
-    /// Returns how many bytes remain in the current stored pack, or 0 outside of a stored pack.
+    /// Returns how many bytes remain in the current stored section, or 0 outside of a stored section.
     pub(crate) fn stored_left(&self) -> usize {
         match self.state {
             State::Stored { left } => left,
@@ -142,7 +142,7 @@ impl Unpacker {
 
     /// Whether the input may end here. Call it after [`next`](Self::next) has returned no bytes.
     #[must_use]
-    pub fn is_between_packs(&self) -> bool {
+    pub fn is_between_sections(&self) -> bool {
         matches!(self.state, State::Prefix { len: 0, .. })
     }
 }
@@ -155,7 +155,7 @@ fn take<'a>(input: &mut &'a [u8], bytes_max: usize) -> &'a [u8] {
     taken.unwrap_or_default()
 }
 
-/// Counts the memory of an unpacker against the budget of `pool`. Waits for room as long as a message would.
+/// Counts the memory of a decompressor against the budget of `pool`. Waits for room as long as a message would.
 pub(crate) async fn charge_state(pool: &Pool) -> Result<Charge, DecodeError> {
     let begin = Instant::now();
     loop {
@@ -179,14 +179,14 @@ impl State {
             (COMPRESSED, Ok(left @ 1..=COMPRESSED_BYTES_MAX)) => {
                 Self::Compressed { left, plain: 0, may_have_more: false }
             }
-            (STORED | COMPRESSED, _) => Self::Failed(PackError::Length),
-            _ => Self::Failed(PackError::UnknownKind),
+            (STORED | COMPRESSED, _) => Self::Failed(CompressionError::Length),
+            _ => Self::Failed(CompressionError::UnknownKind),
         }
     }
 }
 
-impl fmt::Debug for Unpacker {
+impl fmt::Debug for Decompressor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Unpacker").field("state", &self.state).finish_non_exhaustive()
+        f.debug_struct("Decompressor").field("state", &self.state).finish_non_exhaustive()
     }
 }

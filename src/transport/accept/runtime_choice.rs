@@ -15,9 +15,9 @@ type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// The runtime on which a connection should run. `None` means the transport's runtime.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Place(Arc<Mutex<Option<Handle>>>);
+pub(super) struct RuntimeChoice(Arc<Mutex<Option<Handle>>>);
 
-impl Place {
+impl RuntimeChoice {
     /// Runs `work`, and moves it to another runtime whenever it calls [`go`](Self::go).
     /// Dropping the returned future cancels `work`, even while `work` runs on the other runtime.
     pub(super) async fn run(self, mut work: Work) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum MemberKind {
     Learned,
     Remote,
     Peer,
@@ -15,7 +15,7 @@ pub(crate) enum Standing {
 
 /// What the embedder says about a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Naming {
+pub(crate) enum KindChange {
     Remote,
     Peer,
     /// Raft follows the member, although no membership may name it yet.
@@ -24,13 +24,15 @@ pub(crate) enum Naming {
     Released,
 }
 
-impl Standing {
-    pub(crate) const fn after(self, naming: Naming) -> Self {
-        match (self, naming) {
-            (Self::Learned, Naming::Remote) => Self::Remote,
-            (_, Naming::Peer) | (Self::Remote, Naming::Adopted) => Self::Peer,
-            (Self::Learned, Naming::Adopted) | (Self::Peer, Naming::Released) => Self::Unnamed,
-            (Self::Remote, Naming::Released) => Self::Learned,
+impl MemberKind {
+    pub(crate) const fn after(self, change: KindChange) -> Self {
+        match (self, change) {
+            (Self::Learned, KindChange::Remote) => Self::Remote,
+            (_, KindChange::Peer) | (Self::Remote, KindChange::Adopted) => Self::Peer,
+            (Self::Learned, KindChange::Adopted) | (Self::Peer, KindChange::Released) => {
+                Self::Unnamed
+            }
+            (Self::Remote, KindChange::Released) => Self::Learned,
             (same, _) => same,
         }
     }

@@ -13,14 +13,14 @@ const DIALECT_BYTES_MAX: usize = 32;
 
 /// The values in the headers of the other member. Nothing here is verified.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Signature {
+pub(crate) struct ReportedIdentity {
     pub(crate) member: Option<MemberId>,
     pub(crate) cluster: Option<ClusterId>,
     pub(crate) version: Option<Version>,
     pub(crate) dialect: Option<String>,
 }
 
-impl Signature {
+impl ReportedIdentity {
     pub(crate) fn of_request(headers: &Headers) -> Self {
         Self::of(headers, SERVER_FROM)
     }

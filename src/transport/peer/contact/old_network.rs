@@ -13,11 +13,11 @@ const MUTE_MIN: Duration = Duration::from_millis(250);
 
 /// For how long after its streams have fallen silent a peer that answers no greeting counts as frozen, and not as old.
 ///
-/// A node that goes back to the old network closes its streams. Only a power loss hides that, and the old network then waits this long.
+/// A member that goes back to the old network closes its streams. Only a power loss hides that, and the old network then waits this long.
 const FROZEN_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
-pub(super) struct Verdict {
+pub(super) struct OldNetwork {
     pub(super) is_old: Option<bool>,
     pub(super) has_slow_lookup: bool,
     mute_since: Option<Instant>,
@@ -25,7 +25,7 @@ pub(super) struct Verdict {
     pub(super) frozen_since: Option<Instant>,
 }
 
-impl Verdict {
+impl OldNetwork {
     /// Returns whether the verdict has changed.
     pub(super) fn record(&mut self, finding: Finding, now: Instant) -> bool {
         let before = self.is_old;
@@ -60,7 +60,7 @@ pub(crate) enum Finding {
 impl Finding {
     /// Interprets an error of connecting, which includes the TLS handshake.
     ///
-    /// If the transport has a port of its own, an old node lacks that port.
+    /// If the transport has a port of its own, an old member lacks that port.
     pub(crate) fn of_connecting(error: &ConnectionError, has_own_port: bool) -> Self {
         let ConnectionError::Dial(cause) = error else { return Self::Nothing };
         match cause.kind() {
@@ -77,7 +77,7 @@ impl Finding {
     pub(crate) fn has_old_server_answered(self, error: &ConnectionError) -> Option<bool> {
         match (self, error) {
             (_, ConnectionError::NotRaftwire) => Some(true),
-            // An old node always refuses raftwire's separate port. Otherwise a TLS server for gRPC has ended the handshake.
+            // An old member always refuses raftwire's separate port. Otherwise a TLS server for gRPC has ended the handshake.
             (Self::Other, ConnectionError::Dial(_)) => (!is_refusal(error)).then_some(true),
             (Self::Nothing, ConnectionError::Dial(_) | ConnectionError::DialTimeout(_)) => {
                 Some(false)

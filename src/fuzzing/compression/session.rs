@@ -1,9 +1,9 @@
-//! Builds packs and compressed parts from a recipe.
+//! Builds sections and compressed parts from a recipe.
 //!
-//! The packer never exceeds a limit. So this module writes the raw and the repeating blocks of zstd itself (RFC 8878).
+//! The compressor never exceeds a limit. So this module writes the raw and the repeating blocks of zstd itself (RFC 8878).
 
 use crate::fuzzing::Choices;
-use crate::transport::PackError;
+use crate::transport::CompressionError;
 use crate::transport::protocol::compression::{PLAIN_BYTES_MAX, stored_prefix};
 
 /// The header of a zstd frame with a window of 256 KiB.
@@ -12,30 +12,33 @@ const FRAME_HEADER: &[u8] = b"\x28\xb5\x2f\xfd\0\x40";
 /// An empty block that ends the zstd frame.
 const LAST_BLOCK: [u8; 3] = [1, 0, 0];
 
-/// Returns each pack of a stream, and the contents of all packs or the error in the last one.
-pub(super) fn packs(choices: &mut Choices<'_>) -> (Vec<Vec<u8>>, Result<Vec<u8>, PackError>) {
-    let (mut packs, mut plain, mut header) = (Vec::new(), Vec::new(), FRAME_HEADER);
+/// Returns each section of a stream, and the contents of all sections or the error in the last one.
+pub(super) fn sections(
+    choices: &mut Choices<'_>,
+) -> (Vec<Vec<u8>>, Result<Vec<u8>, CompressionError>) {
+    let (mut sections, mut plain, mut header) = (Vec::new(), Vec::new(), FRAME_HEADER);
     for _ in 0..=choices.below(6) {
         if choices.one_in(3) {
             let len = choices.length(PLAIN_BYTES_MAX).max(1);
             let stored = choices.payload(len);
-            packs.push([&stored_prefix(len)[..], &stored].concat());
+            sections.push([&stored_prefix(len)[..], &stored].concat());
             plain.extend(stored);
             continue;
         }
         let (mut blocks, start) = (std::mem::take(&mut header).to_vec(), plain.len());
         put_blocks(choices, PLAIN_BYTES_MAX, &mut blocks, &mut plain);
-        let mut error = (plain.len() - start > PLAIN_BYTES_MAX).then_some(PackError::Expansion);
+        let mut error =
+            (plain.len() - start > PLAIN_BYTES_MAX).then_some(CompressionError::Expansion);
         if error.is_none() && choices.one_in(32) {
             blocks.extend(LAST_BLOCK);
-            error = Some(PackError::FrameEnded);
+            error = Some(CompressionError::FrameEnded);
         }
-        packs.push([&[1], &stored_prefix(blocks.len())[1..], &blocks].concat());
+        sections.push([&[1], &stored_prefix(blocks.len())[1..], &blocks].concat());
         if let Some(error) = error {
-            return (packs, Err(error));
+            return (sections, Err(error));
         }
     }
-    (packs, Ok(plain))
+    (sections, Ok(plain))
 }
 
 /// Returns a compressed part, and its contents unless they are empty or longer than `bytes_max`.
@@ -66,7 +69,7 @@ fn put_blocks(choices: &mut Choices<'_>, bytes_max: usize, out: &mut Vec<u8>, pl
     }
 }
 
-/// Returns a batch for the packer. Some batches do not shrink, so that the packer backs off.
+/// Returns a batch for the compressor. Some batches do not shrink, so that the compressor backs off.
 pub(super) fn batch(choices: &mut Choices<'_>) -> Vec<u8> {
     let len = choices.pick(&[0, 127, 1000]) + choices.length(2 * PLAIN_BYTES_MAX);
     let mut batch = choices.payload(len);

@@ -1,4 +1,4 @@
-//! Compresses the bytes of a stream into packs.
+//! Compresses the bytes of a stream into sections.
 //!
 //! This module does no I/O. `backoff.rs` decides when to skip the compression.
 
@@ -15,13 +15,13 @@ use zstd_safe::{CCtx, CParameter, InBuffer, OutBuffer, compress_bound, get_error
 /// than the 66 bytes of the packet's headers. The test `short_input_saves_little` measures that.
 const PLAIN_BYTES_MIN: usize = 128;
 
-/// The compressor of one connection. It allocates its window for the first pack.
-pub(crate) struct Packer {
+/// The compressor of one connection. It allocates its window for the first section.
+pub(crate) struct Compressor {
     pub(super) context: CCtx<'static>,
     backoff: Backoff,
 }
 
-impl Packer {
+impl Compressor {
     pub(crate) fn new() -> Self {
         let mut context = CCtx::create();
         for parameter in [CParameter::CompressionLevel(LEVEL), CParameter::WindowLog(WINDOW_LOG)] {
@@ -30,15 +30,15 @@ impl Packer {
         Self { context, backoff: Backoff::default() }
     }
 
-    /// Returns whether the next `len` bytes go into a stored pack. If not, call [`pack`](Self::pack).
+    /// Returns whether the next `len` bytes go into a stored section. If not, call [`compress`](Self::compress).
     pub(crate) fn stores(&mut self, len: usize) -> bool {
         len < PLAIN_BYTES_MIN || self.backoff.skips(len)
     }
 
-    /// Takes at most `len` bytes from `plain`, and appends them to `out` as one compressed pack.
+    /// Takes at most `len` bytes from `plain`, and appends them to `out` as one compressed section.
     ///
-    /// Returns how many bytes it took. The pack must be sent even if it has not shrunk, because later packs may refer to it.
-    pub(crate) fn pack(
+    /// Returns how many bytes it took. The section must be sent even if it has not shrunk, because later sections may refer to it.
+    pub(crate) fn compress(
         &mut self,
         plain: &mut impl Buf,
         len: usize,
@@ -55,12 +55,12 @@ impl Packer {
             plain.advance(taken);
         }
         if self.context.flush_stream(&mut output).map_err(failed)? > 0 {
-            return Err(io::Error::other("cannot compress: the pack exceeds zstd's own bound"));
+            return Err(io::Error::other("cannot compress: the section exceeds zstd's own bound"));
         }
-        let packed = output.pos();
-        out.commit(packed);
-        out.fill(later, &prefix(COMPRESSED, packed));
-        self.backoff.record(len, packed);
+        let compressed = output.pos();
+        out.commit(compressed);
+        out.fill(later, &prefix(COMPRESSED, compressed));
+        self.backoff.record(len, compressed);
         Ok(len)
     }
 }

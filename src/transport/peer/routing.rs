@@ -1,4 +1,4 @@
-//! Chooses the connection for each message to a peer. [`ways`] lists the choices for each message class.
+//! Chooses the connection for each message to a peer. [`choices`] lists them for each message class.
 //!
 //! Source: etcd 3.7.4, `rafthttp/peer.go:337-349` (`pick`).
 //! raftwire differs from etcd in three points:
@@ -11,14 +11,14 @@ use super::Peer;
 use crate::GroupId;
 use crate::raftpb::RaftMessage;
 use crate::transport::report::message_class::{is_peer_message, payload_bytes};
-use crate::transport::send::{Locked, PipelineLane, SendQueue, Sending};
+use crate::transport::send::{LockedQueue, PipelineLane, SendQueue, Sending};
 use crate::transport::{MessageClass, SendError, StreamKind, lock};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
 /// A connection that can carry messages to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum ConnectionKind {
     MsgApp,
     Message,
     /// The connection of the peer's appends, if it is duplex.
@@ -30,38 +30,53 @@ pub(super) enum Way {
 ///
 /// Only a peer without an address lacks the pipeline.
 #[inline]
-const fn ways(class: MessageClass, is_duplex: bool, has_large_proposal: bool) -> &'static [Way] {
+const fn choices(
+    class: MessageClass,
+    is_duplex: bool,
+    has_large_proposal: bool,
+) -> &'static [ConnectionKind] {
     match class {
-        MessageClass::Append => &[Way::MsgApp, Way::Pipeline, Way::Message],
-        MessageClass::AppendResponse if is_duplex => &[Way::Answers, Way::Message, Way::Pipeline],
-        _ if has_large_proposal && !class.is_bulk() => &[Way::Pipeline, Way::Message],
-        _ => &[Way::Message, Way::Pipeline],
+        MessageClass::Append => {
+            &[ConnectionKind::MsgApp, ConnectionKind::Pipeline, ConnectionKind::Message]
+        }
+        MessageClass::AppendResponse if is_duplex => {
+            &[ConnectionKind::Answers, ConnectionKind::Message, ConnectionKind::Pipeline]
+        }
+        _ if has_large_proposal && !class.is_bulk() => {
+            &[ConnectionKind::Pipeline, ConnectionKind::Message]
+        }
+        _ => &[ConnectionKind::Message, ConnectionKind::Pipeline],
     }
 }
 
 /// Remembers the last connection of some message classes, so that their messages stay in order when it changes.
 #[derive(Debug)]
-pub(super) struct Route {
-    last: Mutex<Way>,
-    /// Whether the last message took another way than usual.
+pub(super) struct LastConnection {
+    last: Mutex<ConnectionKind>,
+    /// Whether the last message took another connection than usual.
     is_changed: AtomicBool,
 }
 
-impl Route {
-    /// Returns the routes of [`PipelineLane::ALL`], and then that of the answers on a duplex connection.
+impl LastConnection {
+    /// Returns one for each of [`PipelineLane::ALL`], and then one for the answers on a duplex connection.
     pub(super) fn all() -> [Self; 4] {
-        [Way::MsgApp, Way::Message, Way::Message, Way::Answers]
-            .map(|usual| Self { last: Mutex::new(usual), is_changed: AtomicBool::new(false) })
+        [
+            ConnectionKind::MsgApp,
+            ConnectionKind::Message,
+            ConnectionKind::Message,
+            ConnectionKind::Answers,
+        ]
+        .map(|usual| Self { last: Mutex::new(usual), is_changed: AtomicBool::new(false) })
     }
 
-    pub(super) fn last_way(&self) -> MutexGuard<'_, Way> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, ConnectionKind> {
         lock(&self.last)
     }
 
     /// Forces the next message onto the slow path, which checks all connections, and whether the peer is cut off or resting.
     pub(super) fn reconsider(&self) {
         // Take the lock. Otherwise a sender that is already on the slow path could clear the flag again.
-        let _last = self.last_way();
+        let _last = self.lock();
         self.is_changed.store(true, Ordering::Relaxed);
     }
 }
@@ -71,7 +86,7 @@ impl Peer {
     #[inline]
     pub(crate) fn send<'a, M: RaftMessage>(
         &'a self,
-        held: &mut Option<Locked<'a>>,
+        held: &mut Option<LockedQueue<'a>>,
         message: &M,
         class: MessageClass,
         sending: Sending,
@@ -88,16 +103,16 @@ impl Peer {
                 *held = None;
                 let sent = self.send_otherwise(message, class, sending);
                 // The next heartbeat checks whether the proposal still fills the stream.
-                self.route(MessageClass::Heartbeat).reconsider();
+                self.last_connection(MessageClass::Heartbeat).reconsider();
                 return sent;
             }
             MessageClass::Other if !is_peer_message(message.head().message_type) => {
                 return Err(SendError::MessageType(message.head().message_type));
             }
-            _ => self.route(class).is_changed.load(Ordering::Relaxed),
+            _ => self.last_connection(class).is_changed.load(Ordering::Relaxed),
         };
         if !is_unusual {
-            let queue = self.queue_of(self.usual_way(class), class);
+            let queue = self.queue_of(self.usual_connection(class), class);
             match queue.lock_in(held).push(message, class, sending, None) {
                 Err(SendError::NoStream) => {}
                 result => return result,
@@ -114,8 +129,8 @@ impl Peer {
         class: MessageClass,
         sending: Sending,
     ) -> Result<(), SendError> {
-        let (route, usual) = (self.route(class), self.usual_way(class));
-        let mut last = route.last_way();
+        let (record, usual) = (self.last_connection(class), self.usual_connection(class));
+        let mut last = record.lock();
         if self.is_cut() {
             return Ok(());
         }
@@ -126,25 +141,27 @@ impl Peer {
             return Err(SendError::NoStream);
         }
         let [_, bulk] = self.queue(StreamKind::Message).lane_levels();
-        let ways = ways(class, self.is_duplex, bulk.bytes >= self.large_bytes);
-        let overtakes = ways[0] != usual;
-        let queue = |way| self.queue_of(way, class);
-        for &way in ways.iter().filter(|way| queue(**way).is_open()) {
-            if (*last, way) == (Way::Pipeline, Way::Message) && usual != Way::Answers {
+        let choices = choices(class, self.is_duplex, bulk.bytes >= self.large_bytes);
+        let overtakes = choices[0] != usual;
+        let queue = |choice| self.queue_of(choice, class);
+        for &choice in choices.iter().filter(|choice| queue(**choice).is_open()) {
+            if (*last, choice) == (ConnectionKind::Pipeline, ConnectionKind::Message)
+                && usual != ConnectionKind::Answers
+            {
                 self.move_lane::<M>(PipelineLane::of(class), &last);
             }
             let earlier =
-                if way == *last || overtakes { None } else { self.after(queue(*last), class) };
+                if choice == *last || overtakes { None } else { self.after(queue(*last), class) };
             // The end of a burst does not wake the pipeline.
-            let wakes = sending.wakes || way == Way::Pipeline;
+            let wakes = sending.wakes || choice == ConnectionKind::Pipeline;
             let sending = Sending { wakes, is_deferred: false, ..sending };
-            let pushed = queue(way).lock().push(message, class, sending, earlier);
+            let pushed = queue(choice).lock().push(message, class, sending, earlier);
             match pushed {
                 Err(SendError::NoStream) => {}
                 Err(error) => return Err(error),
                 Ok(()) => {
-                    *last = way;
-                    route.is_changed.store(way != usual, Ordering::Relaxed);
+                    *last = choice;
+                    record.is_changed.store(choice != usual, Ordering::Relaxed);
                     return Ok(());
                 }
             }
@@ -153,25 +170,25 @@ impl Peer {
     }
 
     #[inline]
-    const fn usual_way(&self, class: MessageClass) -> Way {
-        ways(class, self.is_duplex, false)[0]
+    const fn usual_connection(&self, class: MessageClass) -> ConnectionKind {
+        choices(class, self.is_duplex, false)[0]
     }
 
     #[inline]
-    fn queue_of(&self, way: Way, class: MessageClass) -> &SendQueue {
-        match way {
-            Way::MsgApp => self.queue(StreamKind::MsgApp),
-            Way::Message => self.queue(StreamKind::Message),
-            Way::Answers => &self.answers,
-            Way::Pipeline => self.pipeline(PipelineLane::of(class)),
+    fn queue_of(&self, choice: ConnectionKind, class: MessageClass) -> &SendQueue {
+        match choice {
+            ConnectionKind::MsgApp => self.queue(StreamKind::MsgApp),
+            ConnectionKind::Message => self.queue(StreamKind::Message),
+            ConnectionKind::Answers => &self.answers,
+            ConnectionKind::Pipeline => self.pipeline(PipelineLane::of(class)),
         }
     }
 
     #[inline]
-    fn route(&self, class: MessageClass) -> &Route {
-        let [lanes @ .., answers] = &self.routes;
-        match self.usual_way(class) {
-            Way::Answers => answers,
+    fn last_connection(&self, class: MessageClass) -> &LastConnection {
+        let [lanes @ .., answers] = &self.last_connections;
+        match self.usual_connection(class) {
+            ConnectionKind::Answers => answers,
             _ => &lanes[PipelineLane::of(class) as usize],
         }
     }

@@ -1,10 +1,10 @@
-//! Receipts: a member tells its peer that the peer's bytes still arrive.
+//! Progress reports: a member tells its peer that the peer's bytes still arrive.
 //!
 //! The buffers of sockets and proxies hold megabytes, and take new bytes only in large steps. So on a slow link a writer
 //! may see no progress for minutes. Only the reader sees it.
 //!
-//! A receipt is a link heartbeat with two fields. `commit` has a bit for each [`Flow`] that has made progress since the last
-//! heartbeat period. `index` is the number of bytes that were read from the current `msgapp` stream. Receipts travel on the
+//! A report is a link heartbeat with two fields. `commit` has a bit for each [`Flow`] that has made progress since the last
+//! heartbeat period. `index` is the number of bytes that were read from the current `msgapp` stream. Reports travel on the
 //! `message` stream, and with the answers on a duplex connection. Only raftwire gets them.
 
 use super::progress::ProgressTimeout;
@@ -17,15 +17,15 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A receipt is sent only if this many bytes arrive in a heartbeat period. So a nearly idle connection can still time out.
+/// A report is sent only if this many bytes arrive in a heartbeat period. So a nearly idle connection can still time out.
 const PROGRESS_BYTES_MIN: u64 = 1 << 10;
 
-/// The smallest posted message that gets receipts.
+/// The smallest posted message that gets reports.
 ///
-/// All lanes share their receipts. Without this limit, small messages on one lane would extend the timeout of a stuck lane.
+/// All lanes share their reports. Without this limit, small messages on one lane would extend the timeout of a stuck lane.
 pub(crate) const POSTED_BYTES_MIN: u64 = 16 << 10;
 
-/// The connections whose progress a receipt reports, in the order of their bits.
+/// The connections whose progress a report covers, in the order of their bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flow {
     Appends,
@@ -47,7 +47,7 @@ impl From<StreamKind> for Flow {
 
 /// What this member has read from one peer, and what that peer has confirmed.
 #[derive(Debug, Default)]
-pub(crate) struct Receipts {
+pub(crate) struct PeerProgress {
     read_bytes: [AtomicU64; FLOWS],
     /// For each reader, the number of times that it had to wait for the application.
     waits: [AtomicU64; FLOWS],
@@ -56,15 +56,15 @@ pub(crate) struct Receipts {
 
 #[derive(Debug, Default)]
 struct Confirmed {
-    /// When the last receipt for each flow has come.
+    /// When the last report for each flow has come.
     times: [Option<Instant>; FLOWS],
-    /// The `index` of the last receipt for appends.
+    /// The `index` of the last report for appends.
     append_bytes: u64,
     /// The bytes that were written to earlier streams of appends.
     earlier_bytes: u64,
 }
 
-impl Receipts {
+impl PeerProgress {
     fn confirmed(&self) -> MutexGuard<'_, Confirmed> {
         lock(&self.confirmed)
     }
@@ -91,7 +91,7 @@ impl Receipts {
         bytes(Flow::Appends).wrapping_add(bytes(Flow::Messages))
     }
 
-    /// Records that a reader waits for the application. The next receipt reports that as progress.
+    /// Records that a reader waits for the application. The next report counts that as progress.
     pub(crate) fn wait(&self, flow: Flow) {
         self.waits[flow as usize].fetch_add(1, Relaxed);
     }
@@ -129,28 +129,28 @@ impl Receipts {
     }
 }
 
-/// Makes the receipts that one connection carries.
+/// Makes the reports that one connection carries.
 #[derive(Debug)]
-pub(crate) struct Issuer {
+pub(crate) struct ProgressReporter {
     /// How many of the flows it reports.
     flows: usize,
     read_bytes: [u64; FLOWS],
     waits: [u64; FLOWS],
 }
 
-impl Issuer {
-    /// Returns an issuer for all flows, or for the appends only.
-    pub(crate) fn new(receipts: &Receipts, has_all_flows: bool) -> Self {
-        let read_bytes = receipts.read_bytes.each_ref().map(|it| it.load(Relaxed));
-        let waits = receipts.waits.each_ref().map(|it| it.load(Relaxed));
+impl ProgressReporter {
+    /// Returns a reporter for all flows, or for the appends only.
+    pub(crate) fn new(progress: &PeerProgress, has_all_flows: bool) -> Self {
+        let read_bytes = progress.read_bytes.each_ref().map(|it| it.load(Relaxed));
+        let waits = progress.waits.each_ref().map(|it| it.load(Relaxed));
         Self { flows: if has_all_flows { FLOWS } else { 1 }, read_bytes, waits }
     }
 
-    /// Returns the receipt for the time since the last call, if there was progress.
-    pub(crate) fn next(&mut self, receipts: &Receipts) -> Option<Head> {
-        let now = receipts.read_bytes.each_ref().map(|it| it.load(Relaxed));
+    /// Returns the report for the time since the last call, if there was progress.
+    pub(crate) fn next(&mut self, progress: &PeerProgress) -> Option<Head> {
+        let now = progress.read_bytes.each_ref().map(|it| it.load(Relaxed));
         let before = std::mem::replace(&mut self.read_bytes, now);
-        let waits = receipts.waits.each_ref().map(|it| it.load(Relaxed));
+        let waits = progress.waits.each_ref().map(|it| it.load(Relaxed));
         let waits_before = std::mem::replace(&mut self.waits, waits);
         let has_progressed = |&it: &usize| {
             now[it].saturating_sub(before[it]) >= PROGRESS_BYTES_MIN
@@ -162,31 +162,31 @@ impl Issuer {
     }
 }
 
-/// Follows the receipts for one socket.
+/// Follows the reports for one socket.
 #[derive(Debug)]
-pub(crate) struct Watch {
+pub(crate) struct ProgressWatch {
     flow: Flow,
-    /// The time of the last receipt, or else when the watch began.
+    /// The time of the last report, or else when the watch began.
     last: Instant,
     /// The socket's `TCP_USER_TIMEOUT` while it is turned off.
     suspended: Option<Duration>,
 }
 
-impl Watch {
+impl ProgressWatch {
     pub(crate) fn new(flow: Flow) -> Self {
         Self { flow, last: Instant::now(), suspended: None }
     }
 
-    /// Extends `timeout` if a receipt has come since the last call.
+    /// Extends `timeout` if a report has come since the last call.
     ///
-    /// While receipts come, `TCP_USER_TIMEOUT` is off. It would also end a connection whose proxy has a full buffer.
+    /// While reports come, `TCP_USER_TIMEOUT` is off. It would also end a connection whose proxy has a full buffer.
     pub(crate) fn check(
         &mut self,
-        receipts: &Receipts,
+        progress: &PeerProgress,
         socket: &BoxSocket,
         timeout: &mut ProgressTimeout,
     ) {
-        let last = receipts.confirmed().times[self.flow as usize];
+        let last = progress.confirmed().times[self.flow as usize];
         if let Some(last) = last.filter(|last| *last > self.last) {
             self.last = last;
             timeout.extend_from(last);
