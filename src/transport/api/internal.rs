@@ -233,7 +233,7 @@ impl<M: RaftMessage> Burst<'_, M> {
         send: impl FnOnce(&mut Outlet<'_>) -> T,
     ) -> Option<T> {
         let peers = &self.transport.peers;
-        let peer = peers.receiver(peer)?;
+        let peer = peers.destination(peer).ok()?;
         Some(send(&mut Outlet::new(peers, &peer)))
     }
 }

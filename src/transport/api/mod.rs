@@ -86,7 +86,8 @@ impl<M: TransportMessage> Transport<M> {
         config.check()?;
         config.check_urls(config.id, &config.urls)?;
         let pacer = Arc::new(Pacer::new(config.snapshot_limits.bytes_per_second));
-        let (peers, handlers, tasks) = Default::default();
+        let peers = Arc::new(Peers::new(&config));
+        let (handlers, tasks) = Default::default();
         Ok(Self { config: Arc::new(config), peers, pacer, handlers, tasks })
     }
 

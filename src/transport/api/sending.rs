@@ -102,7 +102,7 @@ impl<M: TransportMessage> Transport<M> {
         message: &M,
         body: SnapshotBody,
     ) -> Result<SentSnapshot, SendError> {
-        let peer = self.peers.receiver(peer).ok_or(SendError::UnknownPeer)?;
+        let peer = self.peers.destination(peer)?;
         let (request, sent) = SnapshotRequest::new(peer, group, message, body, &self.config)?;
         // If the runtime has ended, the request is dropped at once, which calls the handler. So the lock must be free.
         let (hand_over, handed_over) = oneshot::channel();

@@ -163,7 +163,8 @@ impl<M: 'static> TaskContext<M> {
         self.tell(event);
     }
 
-    fn tell(&self, event: &Event<'_>) {
+    /// Passes an event to the handler, and does not log it.
+    pub(crate) fn tell(&self, event: &Event<'_>) {
         let _ = catch_unwind(AssertUnwindSafe(|| self.handler.event(event)));
     }
 

@@ -163,7 +163,10 @@ impl<M: TransportMessage> Prober<M> {
         let uncertainty = measurement.round_trip / 2;
         if peer.probes.add(Ok(measurement)).is_failing {
             peer.contact().succeeded(Reporter::Probe);
-            context.emit(&Event::Healthy { peer: peer.id });
+            // A member of another cluster answers probes too. Only an open stream shows that the peer is back.
+            let (event, is_back) =
+                (Event::Healthy { peer: peer.id }, peer.contact().has_dialed_stream());
+            if is_back { context.emit(&event) } else { context.tell(&event) }
         }
         let differs = clock_ahead.unsigned_abs() > CLOCKS_DIFFER_MAX + uncertainty;
         if differs && !self.has_reported_clock {

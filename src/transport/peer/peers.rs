@@ -8,6 +8,7 @@ use super::rest::PeerWaker;
 use super::{Cut, Peer};
 use crate::MemberId;
 use crate::raftpb::RaftMessage;
+use crate::transport::report::drops::UnknownReceivers;
 use crate::transport::report::snapshot_counters::SnapshotCounters;
 use crate::transport::report::stats::StreamCounters;
 use crate::transport::send::{Close, Sending};
@@ -25,6 +26,7 @@ pub(crate) struct Peers {
     pub(crate) unknown_requests: StreamCounters,
     /// Counts the snapshots from senders that are not peers.
     pub(crate) unknown_snapshots: Arc<SnapshotCounters>,
+    pub(crate) unknown_receivers: UnknownReceivers,
     pub(crate) detection: Arc<OldPeerDetection>,
     pub(crate) waker: OnceLock<PeerWaker>,
 }
@@ -54,6 +56,10 @@ struct Known {
 const LEARNED_MAX: usize = 32;
 
 impl Peers {
+    pub(crate) fn new(config: &TransportConfig) -> Self {
+        Self { unknown_receivers: UnknownReceivers::new(config.names.clone()), ..Self::default() }
+    }
+
     fn read(&self) -> RwLockReadGuard<'_, MemberTable> {
         self.members.read().unwrap_or_else(PoisonError::into_inner)
     }
@@ -71,7 +77,10 @@ impl Peers {
         sending: Sending,
     ) -> Result<(), SendError> {
         let members = self.read();
-        let peer = &members.find(to).ok_or(SendError::UnknownPeer)?.peer;
+        let Some(Known { peer, .. }) = members.find(to) else {
+            drop(members);
+            return Err(self.unknown_receivers.refuse(to));
+        };
         let class = MessageClass::of(message.head().message_type);
         let Err(error) = peer.send(&mut None, message, class, sending) else { return Ok(()) };
         let peer = peer.clone();
@@ -132,6 +141,11 @@ impl Peers {
         self.read().find(id).map(|it| it.peer.clone())
     }
 
+    /// Returns the peer or remote that a message is for.
+    pub(crate) fn destination(&self, id: MemberId) -> Result<Arc<Peer>, SendError> {
+        self.receiver(id).ok_or_else(|| self.unknown_receivers.refuse(id))
+    }
+
     /// Returns the peer with this id.
     pub(crate) fn find(&self, id: MemberId) -> Option<Arc<Peer>> {
         self.read().find(id).filter(|it| it.kind.is_peer()).map(|it| it.peer.clone())
@@ -151,6 +165,8 @@ impl Peers {
         urls: &[PeerUrl],
         config: &TransportConfig,
     ) -> (Arc<Peer>, bool) {
+        // Raft may still send to the member after the embedder has removed it again.
+        self.unknown_receivers.silence(id);
         let mut members = self.write();
         let former_urls = members.banned.remove(&id).filter(|_| !urls.is_empty());
         let (peer, was_peer) = match members.find(id) {
@@ -235,6 +251,7 @@ impl Peers {
 
     /// Removes a member, and sets or lifts its ban. Returns the member if it was a peer or a remote.
     pub(crate) fn remove(&self, id: MemberId, bans: bool) -> Option<Arc<Peer>> {
+        self.unknown_receivers.silence(id);
         let mut members = self.write();
         let removed = members.remove(id);
         if bans {

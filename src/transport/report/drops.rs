@@ -1,9 +1,12 @@
-//! Counts the messages that did not reach a peer, by class and reason.
+//! Counts the messages that did not reach a peer, and logs those that the embedder must correct.
 //!
 //! `event.rs` has the reports of these losses, and `metrics/mod.rs` exports the counts.
 
+use super::names::MemberNames;
 use crate::MemberId;
-use crate::transport::{MessageClass, SendError};
+use crate::transport::{MessageClass, SendError, lock};
+use std::collections::HashSet;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Why a message was dropped.
@@ -48,7 +51,12 @@ impl DropReason {
 
 /// The number of dropped messages to one peer.
 #[derive(Debug, Default)]
-pub(crate) struct Drops([[AtomicU64; DropReason::ALL.len()]; MessageClass::ALL.len()]);
+pub(crate) struct Drops {
+    counts: [[AtomicU64; DropReason::ALL.len()]; MessageClass::ALL.len()],
+    /// The causes of the refusals that were logged.
+    #[cfg(feature = "tracing")]
+    logged: Mutex<HashSet<String>>,
+}
 
 impl Drops {
     /// Counts a message that `send` refused.
@@ -56,25 +64,64 @@ impl Drops {
     #[cfg_attr(not(feature = "tracing"), expect(unused_variables, reason = "there is no log"))]
     pub(crate) fn refused(&self, peer: MemberId, class: MessageClass, error: SendError) {
         let reason = DropReason::of(error);
-        let count = self.0[class as usize][reason as usize].fetch_add(1, Ordering::Relaxed) + 1;
+        let count =
+            self.counts[class as usize][reason as usize].fetch_add(1, Ordering::Relaxed) + 1;
         // A raft may send such a message again without end, and only learn that the peer is unreachable.
         #[cfg(feature = "tracing")]
-        if reason == DropReason::Refused && count.is_power_of_two() {
+        if reason == DropReason::Refused
+            && (lock(&self.logged).insert(super::cause_of(error)) || count.is_power_of_two())
+        {
             tracing::warn!(%peer, %class, %error, count, "cannot send a message");
         }
     }
 
     pub(crate) fn add(&self, class: MessageClass, reason: DropReason, messages: u64) {
-        self.0[class as usize][reason as usize].fetch_add(messages, Ordering::Relaxed);
+        self.counts[class as usize][reason as usize].fetch_add(messages, Ordering::Relaxed);
     }
 
     /// Returns the number of messages for each class and reason.
     #[cfg(any(feature = "prometheus", feature = "serde"))]
     pub(crate) fn iter(&self) -> impl Iterator<Item = (MessageClass, DropReason, u64)> {
-        MessageClass::ALL.into_iter().zip(&self.0).flat_map(|(class, reasons)| {
+        MessageClass::ALL.into_iter().zip(&self.counts).flat_map(|(class, reasons)| {
             let counts = DropReason::ALL.into_iter().zip(reasons);
             counts.map(move |(reason, count)| (class, reason, count.load(Ordering::Relaxed)))
         })
+    }
+}
+
+/// How many ids [`UnknownReceivers`] remembers. Any message can name a new one.
+const SILENCED_MAX: usize = 4096;
+
+/// Warns once for each member that gets a message although the embedder has never added it.
+#[derive(Debug, Default)]
+pub(crate) struct UnknownReceivers {
+    #[cfg_attr(not(feature = "tracing"), expect(dead_code, reason = "there is no log"))]
+    names: MemberNames,
+    silenced: Mutex<HashSet<MemberId>>,
+}
+
+impl UnknownReceivers {
+    pub(crate) fn new(names: MemberNames) -> Self {
+        Self { names, silenced: Mutex::default() }
+    }
+
+    /// Prevents later warnings about `member`. Returns whether one was still due.
+    pub(crate) fn silence(&self, member: MemberId) -> bool {
+        let mut silenced = lock(&self.silenced);
+        silenced.len() < SILENCED_MAX && silenced.insert(member)
+    }
+
+    /// Returns the error for a message to `member`.
+    #[cold]
+    pub(crate) fn refuse(&self, member: MemberId) -> SendError {
+        if self.silence(member) {
+            #[cfg(feature = "tracing")]
+            tracing::warn!(
+                peer = %self.names.of(member),
+                "cannot send to a member that was never added: call set_peer or add_peer"
+            );
+        }
+        SendError::UnknownPeer
     }
 }
 

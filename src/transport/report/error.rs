@@ -295,7 +295,7 @@ impl From<DecodeError> for ConnectionError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SendError {
-    /// The receiver is neither a peer nor a [remote](crate::transport::Transport::add_remote). etcd drops such messages silently.
+    /// The receiver is neither a peer nor a [remote](crate::transport::Transport::add_remote). The log warns once if it was never added.
     UnknownPeer,
     /// The peer has opened no stream, and has no address to which the message could be posted.
     ///

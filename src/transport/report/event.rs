@@ -57,7 +57,7 @@ impl fmt::Display for Direction {
 }
 
 /// How to log a failure.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Loudness {
     Warning,
     /// The failure is expected: the peer may be starting, or is on the old network.
@@ -237,7 +237,7 @@ pub enum Event<'a> {
         /// Why the probe failed.
         error: &'a ConnectionError,
     },
-    /// A probe of the peer succeeded, after at least one had failed.
+    /// A probe of the peer succeeded, after at least one had failed. A member of another cluster answers probes too.
     #[non_exhaustive]
     Healthy {
         /// The peer that was probed.

@@ -4,11 +4,13 @@
 //!
 //! The embedder installs the subscriber. The texts of the events are in `event.rs`.
 
+use super::cause_of;
 use super::event::{LogDetails, Loudness};
 use super::names::MemberNames;
 use crate::MemberId;
 use crate::transport::{ConnectionError, Direction, Event, lock};
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
+use std::mem::discriminant;
 use std::net::IpAddr;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -19,6 +21,9 @@ use tracing::{Span, debug, error, info, warn};
 /// How many lines each [`LogLimit`] allows in a period.
 const LINES_PER_PERIOD: u64 = 50;
 const PERIOD: Duration = Duration::from_secs(10);
+
+/// How many different causes pass a [`LogLimit`] in a period. A stranger can invent any number of them.
+const CAUSES_PER_PERIOD: usize = 50;
 
 /// How many different refusals are remembered, to leave out their repeats.
 const RECENT_MAX: usize = 16;
@@ -58,12 +63,14 @@ impl EventLog {
         let _span = self.span.enter();
         let is_allowed = match event {
             _ if self.repeats_refusal(event, details) => false,
-            Event::Refused { status: Some(409), .. } => self.stolen_ids.allow(),
-            Event::Refused { .. } | Event::NotAccepted { .. } => self.refusals.allow(),
-            Event::Cleartext { .. } => self.refusals.allow(),
+            Event::Refused { status: Some(409), .. } => self.stolen_ids.allow(event, loudness),
+            Event::Refused { .. } | Event::NotAccepted { .. } => {
+                self.refusals.allow(event, loudness)
+            }
+            Event::Cleartext { .. } => self.refusals.allow(event, loudness),
             // These are at the level `debug`, which is usually off. They must not use up the limit.
             Event::Lost { .. } | Event::Dropped { .. } | Event::Gone { .. } => true,
-            _ => self.others.allow(),
+            _ => self.others.allow(event, loudness),
         };
         let (name, address) = (|peer| self.names.of(peer), details.address.map(display));
         match failure(event) {
@@ -98,6 +105,16 @@ impl EventLog {
         recent.truncate(RECENT_MAX - 1);
         recent.push_front((refusal, now));
         last.is_some_and(|(_, at)| now - at < PERIOD)
+    }
+}
+
+/// Returns what has happened and why, without the member or the address.
+fn cause_of_event(event: &Event<'_>) -> String {
+    match (*event, failure(event)) {
+        (_, Some((_, error))) | (Event::Ended { error, .. }, _) => cause_of(error),
+        (Event::Refused { reason, .. } | Event::Cleartext { reason, .. }, _) => cause_of(reason),
+        (Event::NotAccepted { error }, _) => cause_of(error),
+        _ => format!("{:?}", discriminant(event)),
     }
 }
 
@@ -181,30 +198,33 @@ fn write(
     }
 }
 
-/// Allows a few log lines in each period.
+/// Allows a few log lines in each period, and the first line of each cause.
 #[derive(Debug, Default)]
-struct LogLimit(Mutex<Option<Period>>);
+struct LogLimit(Mutex<Period>);
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug, Default)]
 struct Period {
-    start: Instant,
+    start: Option<Instant>,
     lines: u64,
+    dropped: u64,
+    causes: HashSet<(Loudness, String)>,
 }
 
 impl LogLimit {
-    /// Returns whether a line may be logged. Logs how many lines the last period dropped.
-    fn allow(&self) -> bool {
-        let now = Instant::now();
-        let mut current = lock(&self.0);
-        let last = current.filter(|period| now - period.start >= PERIOD);
-        let period = match &mut *current {
-            Some(period) if last.is_none() => period,
-            current => current.insert(Period { start: now, lines: 0 }),
-        };
+    /// Returns whether `event` may be logged. Logs how many lines the last period dropped.
+    fn allow(&self, event: &Event<'_>, loudness: Loudness) -> bool {
+        let cause = (loudness, cause_of_event(event));
+        let (mut period, now) = (lock(&self.0), Instant::now());
+        let mut dropped = 0;
+        if period.start.is_none_or(|start| now - start >= PERIOD) {
+            dropped = period.dropped;
+            *period = Period { start: Some(now), ..Period::default() };
+        }
+        let is_new = period.causes.len() < CAUSES_PER_PERIOD && period.causes.insert(cause);
+        let is_allowed = is_new || period.lines < LINES_PER_PERIOD;
         period.lines += 1;
-        let is_allowed = period.lines <= LINES_PER_PERIOD;
-        drop(current);
-        let dropped = last.map_or(0, |last| last.lines.saturating_sub(LINES_PER_PERIOD));
+        period.dropped += u64::from(!is_allowed);
+        drop(period);
         if dropped > 0 {
             warn!(dropped, "too many events: some were not logged");
         }
@@ -216,29 +236,12 @@ impl LogLimit {
 mod tests {
     use super::*;
     use crate::transport::StreamKind;
-    use std::io::{self, Write};
-    use std::sync::Arc;
-
-    /// Collects log lines.
-    #[derive(Clone, Default)]
-    struct Lines(Arc<Mutex<Vec<u8>>>);
-
-    impl Write for Lines {
-        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.0.lock().unwrap().write(bytes)
-        }
-
-        fn flush(&mut self) -> io::Result<()> {
-            Ok(())
-        }
-    }
 
     #[test]
     fn logs_each_event_once_with_its_fields() {
-        let lines = Lines::default();
-        let writer = lines.clone();
+        let file = tempfile::NamedTempFile::new().unwrap();
         let subscriber = tracing_subscriber::fmt()
-            .with_writer(move || writer.clone())
+            .with_writer(file.reopen().unwrap())
             .without_time()
             .with_ansi(false)
             .with_target(false)
@@ -257,7 +260,7 @@ mod tests {
             log(&Event::Refused { from, status: Some(409), reason: "y\n" });
             log(&Event::Healthy { peer });
         });
-        let text = String::from_utf8(lines.0.lock().unwrap().clone()).unwrap();
+        let text = std::fs::read_to_string(&file).unwrap();
         let (refusals, others): (Vec<_>, Vec<_>) =
             text.lines().map(str::trim).partition(|line| line.contains("refused a request"));
         assert_eq!(refusals.len() as u64, LINES_PER_PERIOD);
@@ -287,9 +290,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn allows_a_few_lines_in_each_period() {
-        let limit = LogLimit::default();
+        let (limit, event) = (LogLimit::default(), Event::Healthy { peer: MemberId(1) });
         for _ in 0..3 {
-            let allowed = (0..1000).filter(|_| limit.allow()).count() as u64;
+            let allowed =
+                (0..1000).filter(|_| limit.allow(&event, Loudness::Warning)).count() as u64;
             assert_eq!(allowed, LINES_PER_PERIOD);
             tokio::time::advance(PERIOD).await;
         }

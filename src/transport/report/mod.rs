@@ -16,3 +16,8 @@ pub(crate) mod names;
 pub(crate) mod snapshot_counters;
 pub(crate) mod stats;
 pub(crate) mod status;
+
+/// Returns a text that tells the causes of failures apart. It has no digits, because times and sizes vary within one cause.
+pub(crate) fn cause_of(error: impl ToString) -> String {
+    error.to_string().replace(|char: char| char.is_ascii_digit(), "")
+}

@@ -1,5 +1,7 @@
 //! Remembers the failures of an outage, so that each cause gets one event from each task, and one warning in all.
 
+use crate::error::Fault;
+use crate::transport::report::cause_of;
 use crate::transport::report::event::Loudness;
 use crate::transport::{ConnectionError, PeerUrl, StreamKind};
 use std::io::ErrorKind;
@@ -36,13 +38,17 @@ struct Failure {
     has_warned: bool,
 }
 
-/// The kind of an error, and that of its cause. All ways to refuse a connection are `None`.
-type Kind = Option<(Discriminant<ConnectionError>, Option<ErrorKind>)>;
+/// The kind of an error, and what tells its causes apart. All ways to refuse a connection are `None`.
+type Kind = Option<(Discriminant<ConnectionError>, String)>;
 
 fn kind(error: &ConnectionError) -> Kind {
+    use ConnectionError::{Dial, Io, Status};
     let cause = match error {
-        ConnectionError::Dial(cause) | ConnectionError::Io(cause) => Some(cause.kind()),
-        _ => None,
+        // All faults of TLS have the same `ErrorKind`.
+        Dial(_) | Io(_) if error.fault() == Some(Fault::Settings) => cause_of(error),
+        Dial(cause) | Io(cause) => cause.kind().to_string(),
+        Status(status, _) if !error.is_from_proxy() => status.to_string(),
+        _ => String::new(),
     };
     (!is_refusal(error)).then(|| (discriminant(error), cause))
 }
