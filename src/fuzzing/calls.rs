@@ -13,7 +13,7 @@ mod session;
 use super::Choices;
 use super::env::Env;
 use super::input::Input;
-use crate::transport::calls::inbox::{Inbox, NoFrame, ReceivedFrame};
+use crate::transport::calls::inbox::{Arrived, Inbox, NoFrame};
 use crate::transport::calls::outbox::Outbox;
 use session::Session;
 use std::iter::{empty, repeat};
@@ -21,7 +21,7 @@ use std::iter::{empty, repeat};
 const BYTES_MAX: usize = 16 << 20;
 
 /// The bodies and cancellations of a stream, and why no more follow.
-type Outcome = (Vec<ReceivedFrame<()>>, NoFrame);
+type Outcome = (Vec<Arrived<()>>, NoFrame);
 
 pub(super) fn frames(input: &[u8], env: &Env) {
     if let Some(choices) = Choices::of(input) {
@@ -59,7 +59,7 @@ fn check(
 
     let (mut outbox, mut encoded, mut sent) = (Outbox::default(), Vec::new(), Vec::new());
     for received in &whole.0 {
-        if let ReceivedFrame::Whole { id, head, body: Some((body, ())) } = received {
+        if let Arrived::Whole { id, head, body: Some((body, ())) } = received {
             outbox.push(*id, head.clone(), body.clone(), ());
             sent.push(received);
         }
@@ -88,7 +88,7 @@ fn decode(stream: &[u8], bytes_max: usize, mut sizes: impl Iterator<Item = usize
     loop {
         let mut rest = &stream[start..end];
         match inbox.decode(&mut rest, admit) {
-            Ok(ReceivedFrame::Nothing) => {}
+            Ok(Arrived::Nothing) => {}
             Ok(received) => found.push(received),
             Err(NoFrame::Incomplete) if end < stream.len() => {
                 end += sizes.next().unwrap_or(usize::MAX).min(stream.len() - end);

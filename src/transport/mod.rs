@@ -240,10 +240,10 @@ pub use crate::axum_server_acceptor;
 pub use crate::error::Fault;
 pub use accept::Listener;
 pub use api::Transport;
-pub use api::burst::Burst;
 pub use api::by_address::call_address;
 #[doc(hidden)]
 pub use api::internal;
+pub use api::sending::Burst;
 pub use calls::Call;
 pub use handler::group_router::GroupRouter;
 pub use handler::message_handler::{MessageHandler, TransportMessage};

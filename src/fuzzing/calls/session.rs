@@ -4,7 +4,7 @@ use super::{BYTES_MAX, admit};
 use crate::GroupId;
 use crate::fuzzing::Choices;
 use crate::transport::calls::frame::{CANCEL, FrameHead, HEARTBEAT, PIECE, PIECE_BYTES, Status};
-use crate::transport::calls::inbox::ReceivedFrame;
+use crate::transport::calls::inbox::Arrived;
 use bytes::{Buf, BufMut, Bytes};
 
 /// The longest body of the first two lanes.
@@ -17,7 +17,7 @@ pub(super) struct Session {
     pub(super) bytes_max: usize,
     pub(super) stream: Vec<u8>,
     /// What the inbox must return before the first damaged or invalid frame.
-    pub(super) expected: Vec<ReceivedFrame<()>>,
+    pub(super) expected: Vec<Arrived<()>>,
     pub(super) is_damaged: bool,
     /// The valid frames are followed by one that the inbox must reject.
     pub(super) is_invalid: bool,
@@ -64,7 +64,7 @@ impl Session {
                 self.stream.put_u64(id);
                 let mut lanes = self.lanes.iter_mut();
                 let was_partial = lanes.any(|lane| lane.take_if(|call| call.id == id).is_some());
-                self.expect(ReceivedFrame::Cancel { id, was_partial });
+                self.expect(Arrived::Cancel { id, was_partial });
             }
             kind => {
                 while self.lanes[lane].is_some() {
@@ -107,15 +107,11 @@ impl Session {
             call.unsent.is_empty()
         });
         if let Some(Call { id, head, body, .. }) = ended {
-            self.expect(ReceivedFrame::Whole {
-                id,
-                head,
-                body: admit(body.len()).map(|()| (body, ())),
-            });
+            self.expect(Arrived::Whole { id, head, body: admit(body.len()).map(|()| (body, ())) });
         }
     }
 
-    fn expect(&mut self, received: ReceivedFrame<()>) {
+    fn expect(&mut self, received: Arrived<()>) {
         if !self.is_damaged {
             self.expected.push(received);
         }

@@ -15,6 +15,7 @@ use crate::transport::context::remotes::claim;
 use crate::transport::context::slots::{Evicted, Slot};
 use crate::transport::dial::arrival;
 use crate::transport::net::body::{BodyTimeout, SocketBody};
+use crate::transport::net::first::{First, first};
 use crate::transport::net::progress_reports::POSTED_BYTES_MIN;
 use crate::transport::net::socket::{register_here, write_all};
 use crate::transport::peer::contact::Claim;
@@ -27,19 +28,15 @@ use crate::transport::protocol::snapshot_part::{PartKind, SNAPSHOT, WAITS};
 use crate::transport::protocol::stream_codec::StreamCodec;
 use crate::transport::report::event::LogDetails;
 use crate::transport::send::StreamFraming;
-use crate::transport::snapshots::receive::{self, Incoming};
-use crate::transport::snapshots::receive_parts;
+use crate::transport::snapshots::{receive, receive_parts};
 use crate::transport::streams::outgoing::Outgoing;
 use crate::transport::streams::read_pushed;
 use crate::transport::{
     BoxSocket, ConnectionError, Event, HttpRequest, StreamKind, TransportMessage,
 };
 use jiff::Timestamp;
-use std::future::{Future, poll_fn};
 use std::net::SocketAddr;
-use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::yield_now;
@@ -66,13 +63,24 @@ async fn serve<M: TransportMessage>(
 ) {
     let mut connection = Connection { runtime_choice, ..Connection::new(&context, socket, &slot) };
     let requested = while_held(&context, &mut slot, connection.answer_requests()).await;
-    let (codec, to, framing, is_compressed) = match requested.flatten() {
+    match requested.flatten() {
         Some(Requested::Stream { codec, to, framing, is_compressed }) => {
-            (codec, to, framing, is_compressed)
+            drop(slot);
+            let Some(peer) = context.peers.receiver(to) else { return };
+            let is_duplex = framing == StreamFraming::DuplexAppends;
+            let stream = Outgoing {
+                codec,
+                framing,
+                is_compressed,
+                answers: is_duplex.then(|| context.pool_for_answers(connection.is_peer)),
+                reader: connection.claim,
+                is_raftwire: connection.server.is_raftwire,
+                reads_short_frames: connection.server.reads_short_frames,
+            };
+            stream.write(&context, &peer, connection.socket).await;
         }
         Some(Requested::Calls { from, bytes_max }) => {
             while_held(&context, &mut slot, connection.answer_calls(from, bytes_max)).await;
-            return;
         }
         Some(Requested::Push { kind, from }) => {
             write_push_head(&context.identity, &mut connection.responses);
@@ -83,24 +91,8 @@ async fn serve<M: TransportMessage>(
                 let (pool, early) = (context.pool_for(is_peer), server.unparsed.freeze());
                 read_pushed(&context, &peer, (kind, claim.process), socket, pool, early).await;
             }
-            return;
         }
-        None => return,
-    };
-    let is_appends = framing == StreamFraming::DuplexAppends;
-    let answers = is_appends.then(|| context.pool_for_answers(connection.is_peer));
-    drop(slot);
-    if let Some(peer) = context.peers.receiver(to) {
-        let stream = Outgoing {
-            codec,
-            framing,
-            is_compressed,
-            answers,
-            reader: connection.claim,
-            is_raftwire: connection.server.is_raftwire,
-            reads_short_frames: connection.server.reads_short_frames,
-        };
-        stream.write(&context, &peer, connection.socket).await;
+        None => {}
     }
 }
 
@@ -110,21 +102,15 @@ pub(super) async fn while_held<M: 'static, T>(
     slot: &mut Slot,
     work: impl Future<Output = T>,
 ) -> Option<T> {
-    let mut work = pin!(work);
     // A request that has arrived is answered first, even if the slot was lost at the same moment.
-    let result = poll_fn(|cx| match work.as_mut().poll(cx) {
-        Poll::Ready(done) => Poll::Ready(Ok(done)),
-        Poll::Pending => Pin::new(&mut slot.evicted).poll(cx).map(Err),
-    });
-    match result.await {
-        Ok(done) => Some(done),
-        Err(evicted) => {
-            if let Ok(Evicted) = evicted {
-                let (from, reason) = (slot.from, "too many connections");
-                context.emit(&Event::Refused { from, status: None, reason });
-            }
+    match first(work, &mut slot.evicted).await {
+        First::Left(done) => Some(done),
+        First::Right(Ok(Evicted)) => {
+            let (from, reason) = (slot.from, "too many connections");
+            context.emit(&Event::Refused { from, status: None, reason });
             None
         }
+        First::Right(Err(_)) => None,
     }
 }
 
@@ -226,15 +212,8 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
                     return Some(Requested::Push { kind, from });
                 }
                 Step::Receive(request) => self.answer(request).await?,
-                Step::OpenStream { codec, to, is_chunked, is_compressed } => {
+                Step::OpenStream { codec, to, framing, is_compressed } => {
                     self.write_responses().await?;
-                    let framing =
-                        if is_chunked { StreamFraming::Chunked } else { StreamFraming::UntilClose };
-                    return Some(Requested::Stream { codec, to, framing, is_compressed });
-                }
-                Step::OpenDuplex { codec, to, is_compressed } => {
-                    self.write_responses().await?;
-                    let framing = StreamFraming::DuplexAppends;
                     return Some(Requested::Stream { codec, to, framing, is_compressed });
                 }
                 Step::Close(refusal) => {
@@ -464,13 +443,7 @@ impl<'a, M: TransportMessage> Connection<'a, M> {
             Err(refused) => return Some(refused),
         };
         let _protected = context.slots.protect(self.slot);
-        let incoming = Incoming {
-            socket: &mut self.socket,
-            unparsed: &mut self.server.unparsed,
-            body: &mut request.body,
-            timeout: context.config.timeouts.read,
-        };
-        receive::receive(context, origin, incoming).await
+        receive::receive(context, origin, self.body(&mut request.body)).await
     }
 
     /// Answers the calls of `caller`, whose limit is `bytes_max`, until the connection ends.

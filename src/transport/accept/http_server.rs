@@ -22,6 +22,7 @@ use crate::transport::protocol::identity::{
 use crate::transport::protocol::reported_identity::ReportedIdentity;
 use crate::transport::protocol::response::{HttpResponse, write_duplex_head, write_stream_head};
 use crate::transport::protocol::stream_codec::StreamCodec;
+use crate::transport::send::StreamFraming::{self, Chunked, DuplexAppends, UntilClose};
 use bytes::{Buf, BytesMut};
 use jiff::Timestamp;
 use jiff::fmt::rfc2822;
@@ -60,10 +61,8 @@ pub(super) enum Step {
     Close(Option<Refusal>),
     /// Read the body of the request, and answer it.
     Receive(Request),
-    /// Write the stream as the body of the response.
-    OpenStream { codec: StreamCodec, to: MemberId, is_chunked: bool, is_compressed: bool },
-    /// Write the `msgapp` stream, and read its answers. Both directions have chunks.
-    OpenDuplex { codec: StreamCodec, to: MemberId, is_compressed: bool },
+    /// Write a stream on the rest of the connection.
+    OpenStream { codec: StreamCodec, to: MemberId, framing: StreamFraming, is_compressed: bool },
 }
 
 /// The status and the text of an error response, for [`Event::Refused`](crate::transport::Event::Refused).
@@ -193,7 +192,7 @@ impl HttpServer {
                 if identity.wants_duplex(codec) && names_duplex(&head.headers) && !closes =>
             {
                 write_duplex_head(identity, is_compressed, out);
-                Step::OpenDuplex { codec, to: from, is_compressed }
+                Step::OpenStream { codec, to: from, framing: DuplexAppends, is_compressed }
             }
             Ok(Endpoint::Stream { codec, from }) => {
                 let closes = !head.keeps_alive();
@@ -208,7 +207,8 @@ impl HttpServer {
                     closes,
                     out,
                 );
-                Step::OpenStream { codec, to: from, is_chunked, is_compressed }
+                let framing = if is_chunked { Chunked } else { UntilClose };
+                Step::OpenStream { codec, to: from, framing, is_compressed }
             }
             Ok(endpoint) => Step::Receive(Request { endpoint, head, body }),
         }

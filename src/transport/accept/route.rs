@@ -83,9 +83,11 @@ pub(super) fn route(
         },
     };
     check_method(request, if endpoint == Endpoint::Arrival { "GET" } else { "POST" })?;
+    // With groups, only this header shows that a `POST` has reached another member than it was meant for.
+    let names_receiver = identity.has_groups && request.headers.get(RAFT_TO).is_some();
     check_sender(request, identity)
         .and_then(|()| check_dialect(request, identity))
-        .and_then(|()| check_receiver(request, identity))
+        .and_then(|()| if names_receiver { check_receiver(request, identity) } else { Ok(()) })
         .map_err(|refused| refused.with_cluster(identity))?;
     Ok(endpoint)
 }
@@ -115,9 +117,7 @@ fn check_stream(
         Membership::Moved => return Err(moved()),
         Membership::Peer => {}
     }
-    if request.headers.get(RAFT_TO) != Some(identity.id_text.as_bytes()) {
-        return Err(other_receiver(identity));
-    }
+    check_receiver(request, identity)?;
     check_dialect(request, identity)?;
     Ok(Endpoint::Stream { codec: codec?, from })
 }
@@ -147,9 +147,7 @@ fn check_calls(
     let headers = &request.headers;
     check_method(request, "GET")?;
     check_sender(request, identity)?;
-    if headers.get(RAFT_TO) != Some(identity.id_text.as_bytes()) {
-        return Err(other_receiver(identity));
-    }
+    check_receiver(request, identity)?;
     check_dialect(request, identity)?;
     // A handler must be able to tell the calls of this member from those of the network.
     let is_other = |from: &MemberId| from.0 != 0 && from.to_string() != identity.id_text;
@@ -169,12 +167,6 @@ fn check_calls(
         Membership::ConnectedElsewhere if identity.dialect.is_none() => Err(connected_elsewhere()),
         _ => Ok(Endpoint::Calls { from, bytes_max }),
     }
-}
-
-/// Refuses a request that is meant for another member. In raftwire's own dialects, a header has this member's id for the sender's log.
-fn other_receiver(identity: &Identity) -> HttpResponse {
-    let response = HttpResponse::error(412, "to field mismatch");
-    if identity.dialect.is_some() { response.with(GREETING, &identity.id_text) } else { response }
 }
 
 pub(super) fn moved() -> HttpResponse {
@@ -208,26 +200,25 @@ fn check_sender(request: &RequestHead, identity: &Identity) -> Result<(), HttpRe
     Ok(())
 }
 
-/// With groups, only this header shows that a `POST` has reached another member than it was meant for.
+/// Refuses a request that is meant for another member. In raftwire's own dialects, a header has this member's id for the sender's log.
 fn check_receiver(request: &RequestHead, identity: &Identity) -> Result<(), HttpResponse> {
-    let to = request.headers.get(RAFT_TO).filter(|_| identity.has_groups);
-    match to.is_none_or(|to| to == identity.id_text.as_bytes()) {
-        true => Ok(()),
-        false => Err(other_receiver(identity)),
+    if request.headers.get(RAFT_TO) == Some(identity.id_text.as_bytes()) {
+        return Ok(());
     }
+    let response = HttpResponse::error(412, "to field mismatch");
+    let has_dialect = identity.dialect.is_some();
+    Err(if has_dialect { response.with(GREETING, &identity.id_text) } else { response })
 }
 
 fn check_dialect(request: &RequestHead, identity: &Identity) -> Result<(), HttpResponse> {
-    match identity.has_dialect_of(&request.headers) {
-        true => Ok(()),
-        false => {
-            let response = HttpResponse::error(412, "dialect mismatch");
-            Err(match &identity.dialect {
-                Some(dialect) => response.with(DIALECT, dialect),
-                None => response,
-            })
-        }
+    if identity.has_dialect_of(&request.headers) {
+        return Ok(());
     }
+    let response = HttpResponse::error(412, "dialect mismatch");
+    Err(match identity.dialect {
+        Some(dialect) => response.with(DIALECT, dialect),
+        None => response,
+    })
 }
 
 /// Returns the path of a request target, which may be a whole URL.

@@ -4,9 +4,10 @@
 //! A TCP connection on another runtime does not wait.
 
 use crate::transport::lock;
-use std::future::{Future, poll_fn};
+use crate::transport::net::first::next_poll;
+use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
@@ -22,7 +23,7 @@ impl RuntimeChoice {
     /// Dropping the returned future cancels `work`, even while `work` runs on the other runtime.
     pub(super) async fn run(self, mut work: Work) {
         while let Some(leaving) = self.clone().stay(work, false).await {
-            let Some(runtime) = self.wanted().clone() else { return };
+            let Some(runtime) = lock(&self.0).clone() else { return };
             let mut away = JoinSet::new();
             away.spawn_on(self.clone().stay(leaving, true), &runtime);
             let Some(Ok(Some(back))) = away.join_next().await else { return };
@@ -32,13 +33,9 @@ impl RuntimeChoice {
 
     /// Moves the calling future to `runtime`. The caller must not run there already.
     pub(super) async fn go(&self, runtime: Option<Handle>) {
-        *self.wanted() = runtime;
+        *lock(&self.0) = runtime;
         // This needs no waker, because the task on the other runtime begins with a poll.
-        let mut has_left = false;
-        poll_fn(|_| {
-            if std::mem::replace(&mut has_left, true) { Poll::Ready(()) } else { Poll::Pending }
-        })
-        .await;
+        next_poll().await;
     }
 
     /// Polls `work` to its end. Returns the unfinished `work` if `work` asks for another runtime.
@@ -51,10 +48,6 @@ impl RuntimeChoice {
     }
 
     pub(super) fn is_away(&self) -> bool {
-        self.wanted().is_some()
-    }
-
-    fn wanted(&self) -> MutexGuard<'_, Option<Handle>> {
-        lock(&self.0)
+        lock(&self.0).is_some()
     }
 }

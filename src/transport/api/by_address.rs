@@ -4,7 +4,6 @@
 
 use crate::MemberId;
 use crate::raftpb::Message;
-use crate::transport::net::client::HttpClient;
 use crate::transport::peer::Peer;
 use crate::transport::peer::contact::dial_details;
 use crate::transport::report::call_error::{CallError, CallErrorKind, Texts};
@@ -79,7 +78,7 @@ async fn reach(
     let transport = Transport::new(config).map_err(failed)?;
     transport.start(Arc::new(|_, _: Message| {}), &Handle::current()).map_err(failed)?;
     let (context, _) = transport.tasks.running().map_err(failed)?;
-    let mut client = HttpClient::connect(Purpose::Upgrade, &context, unknown, url).await?;
+    let mut client = context.connect(Purpose::Upgrade, unknown, url).await?;
     let member = client.greet(&context, url, None).await?.member;
     let member = member.ok_or(CallErrorKind::Unsupported)?;
     transport.add_remote(member, urls).map_err(failed)?;

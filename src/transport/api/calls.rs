@@ -8,16 +8,14 @@ use crate::transport::calls::link::{CallLink, check_length};
 use crate::transport::calls::replies::OpenCalls;
 use crate::transport::peer::Peer;
 use crate::transport::report::call_error::{CallError, CallErrorKind, NAME_BYTES_MAX};
-use crate::transport::tasks::Phase;
 use crate::transport::{ConnectionError, Transport, TransportMessage, lock};
 use crate::{GroupId, MemberId};
 use bytes::Bytes;
 use std::error::Error;
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
-use tokio::sync::oneshot;
 use tokio::time;
 
 impl<M: TransportMessage> Transport<M> {
@@ -109,10 +107,6 @@ impl<M: TransportMessage> Transport<M> {
         result.map_err(|kind| self.call_error(peer, name, kind, may_have_run))
     }
 
-    pub(super) fn takes_calls(&self) -> bool {
-        matches!(self.tasks.state().phase, Phase::Started { .. })
-    }
-
     pub(super) fn check_call(&self, name: &str, request: &Bytes) -> Result<(), CallErrorKind> {
         check_length(request, self.config.call_bytes_max)?;
         (name.len() <= NAME_BYTES_MAX).ok_or(CallErrorKind::NameTooLong)
@@ -129,7 +123,7 @@ impl<M: TransportMessage> Transport<M> {
         let bytes_max = self.config.call_bytes_max;
         self.check_call(name, &request)?;
         if to == self.config.id {
-            self.takes_calls().ok_or(CallErrorKind::Stopped)?;
+            self.tasks.running().is_ok().ok_or(CallErrorKind::Stopped)?;
             let handler = self.handlers.find(name).ok_or(CallErrorKind::NoHandler)?;
             *may_have_run = true;
             let (status, body) = match handler {
@@ -176,14 +170,9 @@ impl<M: TransportMessage> Transport<M> {
         links.retain(|it| it.strong_count() > 0);
         links.push(Arc::downgrade(&link));
         drop((links, last));
-        // If the transport does not run, the task is dropped, which ends the link. Its sinks must run outside of the lock.
-        let (hand_over, handed_over) = oneshot::channel::<CallerTask>();
-        let _ = self.tasks.state().spawn(|context| async move {
-            if let Ok(task) = handed_over.await {
-                task.run(context, refused_at).await;
-            }
-        });
-        drop(hand_over.send(CallerTask { link: link.clone(), peer: peer.clone() }));
+        // If the transport does not run, the task is dropped, which ends the link.
+        let task = CallerTask { link: link.clone(), peer: peer.clone() };
+        let _ = self.tasks.spawn_unlocked(|context| task.run(context, refused_at));
         link
     }
 }

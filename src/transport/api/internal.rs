@@ -208,7 +208,7 @@ impl<M: TransportMessage> Transport<M> {
     ) -> CallError {
         let (kind, dial_details) = match &kind {
             CallErrorKind::Connection(error) => match **error {
-                ConnectionError::Stopped if self.takes_calls() => {
+                ConnectionError::Stopped if self.tasks.running().is_ok() => {
                     (CallErrorKind::UnknownPeer, String::new())
                 }
                 ConnectionError::Stopped => (CallErrorKind::Stopped, String::new()),

@@ -3,21 +3,10 @@
 //! `peer/contact` has the states that they change.
 
 use crate::MemberId;
-use crate::transport::peer::Peer;
 use crate::transport::peer::contact::{KindChange, MemberKind};
-use crate::transport::peer::peers::Peers;
 use crate::transport::send::Close;
-use crate::transport::tasks::{Phase, TaskState, Tasks};
+use crate::transport::tasks::Phase;
 use crate::transport::{PeerUrl, Transport, TransportError, TransportMessage};
-use std::sync::{Arc, MutexGuard, Weak};
-use std::time::Duration;
-use tokio::time::sleep;
-
-/// How often the transport looks for members to forget, and for idle peers.
-const CHECK_PERIOD: Duration = Duration::from_secs(5);
-
-/// The number of checks in a minute. A member counts as unused after that time.
-const CHECKS_PER_USE: u64 = 12;
 
 impl<M: TransportMessage> Transport<M> {
     /// Adds a peer: the transport dials it and accepts its streams.
@@ -147,8 +136,7 @@ impl<M: TransportMessage> Transport<M> {
     /// Use this if the member may be added again. Until then the transport treats it like any member that it does not know.
     /// The messages that are queued for it are still sent, so it can learn of its removal.
     pub fn forget_peer(&self, member: MemberId) {
-        let state = self.tasks.state();
-        end(state, self.peers.remove(member, false), Close::WhenWritten);
+        self.tasks.end_peers(|| self.peers.remove(member, false), Close::WhenWritten);
     }
 
     /// Ends all streams with `member`, and bans it, because it was removed from the cluster for good.
@@ -156,8 +144,7 @@ impl<M: TransportMessage> Transport<M> {
     /// When the member dials again, it receives `410 Gone` and so learns that it was removed. `member` need not
     /// be a peer: after a restart, call this for all members that were removed earlier.
     pub fn remove_peer(&self, member: MemberId) {
-        let state = self.tasks.state();
-        end(state, self.peers.remove(member, true), Close::AtOnce);
+        self.tasks.end_peers(|| self.peers.remove(member, true), Close::AtOnce);
     }
 
     /// Ends all streams with all peers and remotes, and forgets them.
@@ -165,33 +152,6 @@ impl<M: TransportMessage> Transport<M> {
     /// Use this before you add the members of a snapshot. The members do not count as removed from the cluster:
     /// in etcd's dialects they get `404 Not Found` until you add them again.
     pub fn remove_all_peers(&self) {
-        let state = self.tasks.state();
-        end(state, self.peers.remove_all(), Close::AtOnce);
-    }
-}
-
-/// Ends the tasks and streams of members that are no longer known.
-///
-/// The caller has removed them under the same lock, so that `add_peer` cannot come in between.
-fn end<M>(
-    mut state: MutexGuard<'_, TaskState<M>>,
-    peers: impl IntoIterator<Item = Arc<Peer>>,
-    close: Close,
-) {
-    let peers = Vec::from_iter(peers);
-    let dialers = peers.iter().filter_map(|peer| state.readers.remove(&peer.id));
-    dialers.flatten().for_each(|task| task.abort());
-    drop(state);
-    peers.iter().for_each(|peer| peer.close(close));
-}
-
-/// Forgets the learned remotes and unnamed peers whose time is over. Lets idle peers rest.
-pub(super) async fn check_members<M: TransportMessage>(peers: Arc<Peers>, tasks: Weak<Tasks<M>>) {
-    for check in 1.. {
-        sleep(CHECK_PERIOD).await;
-        let Some(tasks) = tasks.upgrade() else { return };
-        let state = tasks.state();
-        end(state, peers.expire(check % CHECKS_PER_USE == 0), Close::AtOnce);
-        tasks.state().rest_idle_peers();
+        self.tasks.end_peers(|| self.peers.remove_all(), Close::AtOnce);
     }
 }

@@ -1,6 +1,5 @@
 //! The [`Transport`] and its methods, with one file for each topic. This file starts and stops it.
 
-pub(crate) mod burst;
 pub(crate) mod by_address;
 mod calls;
 mod cuts;
@@ -8,27 +7,26 @@ pub mod internal;
 mod listening;
 mod membership;
 mod own;
-mod runtime_end;
-mod sending;
+pub(crate) mod sending;
 mod status;
 mod switching;
 
 use crate::MemberId;
 use crate::transport::accept::Port;
-use crate::transport::api::runtime_end::AbortOnDrop;
 use crate::transport::calls::CallHandlers;
 use crate::transport::context::pacer::Pacer;
 use crate::transport::context::{Spawner, TaskContext};
 use crate::transport::peer::peers::Peers;
 use crate::transport::peer::rest::PeerWaker;
 use crate::transport::send::Close;
+use crate::transport::tasks::resting::check_members;
 #[cfg(feature = "tracing")]
 use crate::transport::tasks::start_log;
 use crate::transport::tasks::{Phase, Tasks};
 use crate::transport::{MessageHandler, TransportConfig, TransportError, TransportMessage};
 use std::fmt;
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::{AbortHandle, JoinSet};
@@ -135,7 +133,7 @@ impl<M: TransportMessage> Transport<M> {
         let (hand_over, handed_over) = oneshot::channel();
         let task = state.spawn(|_| async {
             let _guard = handed_over.await;
-            membership::check_members(peers, tasks).await;
+            check_members(peers, tasks).await;
         })?;
         state.services.push(task);
         // `call_address` starts a temporary transport with a random id. Logging its start would mislead the operator.
@@ -210,5 +208,30 @@ impl<M: TransportMessage> Transport<M> {
             peer.close(close);
         }
         (tasks, answering)
+    }
+}
+
+/// Aborts a running transport when it is dropped. A task holds it, so it does not keep the transport alive.
+///
+/// A handler often holds its transport. After the runtime has ended, that cycle would keep the port and the handler for ever.
+struct AbortOnDrop<M: TransportMessage> {
+    tasks: Weak<Tasks<M>>,
+    /// The transport, with an empty set of tasks.
+    parts: Transport<M>,
+}
+
+impl<M: TransportMessage> AbortOnDrop<M> {
+    fn new(transport: &Transport<M>) -> Self {
+        let parts = Transport { tasks: Arc::default(), ..transport.clone() };
+        Self { tasks: Arc::downgrade(&transport.tasks), parts }
+    }
+}
+
+impl<M: TransportMessage> Drop for AbortOnDrop<M> {
+    fn drop(&mut self) {
+        // `stop` ends the task too, and must still write the queued messages.
+        if let Some(tasks) = self.tasks.upgrade().filter(|it| it.running().is_ok()) {
+            Transport { tasks, ..self.parts.clone() }.abort();
+        }
     }
 }

@@ -3,7 +3,6 @@
 use crate::MemberId;
 use crate::transport::report::stats::PeerStats;
 use crate::transport::{PeerStatus, QueueLevel, StreamKind, Transport, TransportMessage};
-use std::sync::Arc;
 
 impl<M: TransportMessage> Transport<M> {
     /// Returns whether a peer is reachable, and how much waits for it. It suits a readiness probe and back-pressure.
@@ -55,7 +54,7 @@ impl<M: TransportMessage> Transport<M> {
     pub fn leader_stats(&self) -> crate::transport::LeaderStats {
         use crate::transport::MessageClass;
         let peers = self.peers.all();
-        let follower = |peer: &Arc<crate::transport::peer::Peer>| {
+        let follower = |peer: &std::sync::Arc<crate::transport::peer::Peer>| {
             let drops = peer.drops.iter().filter(|(class, ..)| *class == MessageClass::Append);
             (peer.stats(), peer.probes.latency(), drops.map(|(.., count)| count).sum())
         };

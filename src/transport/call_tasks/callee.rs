@@ -6,7 +6,7 @@ use crate::MemberId;
 use crate::transport::calls::duplex::Duplex;
 use crate::transport::calls::frame::{CLASSES, FrameHead, KNOWS_SPARE, Status};
 use crate::transport::calls::handlers::{CallHandler, answer};
-use crate::transport::calls::inbox::{Inbox, NoFrame, ReceivedFrame, detach};
+use crate::transport::calls::inbox::{Arrived, Inbox, NoFrame, detach};
 use crate::transport::calls::outbox::Outbox;
 use crate::transport::calls::replies::OpenCalls;
 use crate::transport::calls::room::{Backlog, CALLS_MAX, Unwritten};
@@ -16,12 +16,11 @@ use crate::transport::peer::contact::Membership;
 use crate::transport::{BoxSocket, ConnectionError};
 use bytes::{Bytes, BytesMut};
 use std::collections::BTreeMap;
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::mem::{replace, take};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::task::{Context, Poll, ready};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::task::JoinSet;
@@ -121,8 +120,8 @@ impl<M> Callee<'_, M> {
             return Err(NoFrame::Invalid("the caller does not read its answers"));
         }
         match self.inbox.decode(input, |bytes| room.windows.try_take(bytes))? {
-            ReceivedFrame::Nothing => {}
-            ReceivedFrame::Whole { id, head: FrameHead::Request { group, name }, body } => {
+            Arrived::Nothing => {}
+            Arrived::Whole { id, head: FrameHead::Request { group, name }, body } => {
                 if self.running.contains_key(&id) || self.ordered.contains(id) {
                     return Err(NoFrame::Invalid("two calls have the same id"));
                 }
@@ -160,10 +159,10 @@ impl<M> Callee<'_, M> {
                     (id, answering.await)
                 });
             }
-            ReceivedFrame::Whole { .. } => {
+            Arrived::Whole { .. } => {
                 return Err(NoFrame::Invalid("the caller sent an answer"));
             }
-            ReceivedFrame::Cancel { id, was_partial } => {
+            Arrived::Cancel { id, was_partial } => {
                 if let Some(cancel) = self.running.get_mut(&id) {
                     *cancel = None;
                 } else if was_partial

@@ -5,10 +5,9 @@
 use crate::transport::calls::duplex::Duplex;
 use crate::transport::calls::frame::class_of;
 use crate::transport::calls::handlers::ERROR_BYTES_MAX;
-use crate::transport::calls::inbox::{Inbox, ReceivedFrame};
+use crate::transport::calls::inbox::{Arrived, Inbox};
 use crate::transport::calls::link::CallLink;
 use crate::transport::context::TaskContext;
-use crate::transport::net::client::HttpClient;
 use crate::transport::peer::Peer;
 use crate::transport::peer::contact::Reporter;
 use crate::transport::protocol::identity::Process;
@@ -79,12 +78,12 @@ impl CallerTask {
         url: &PeerUrl,
     ) -> Result<ConnectionError, CallErrorKind> {
         let (Self { link, peer }, config) = (self, &context.config);
-        let mut client = HttpClient::dial_for(Purpose::Upgrade, context, peer, url).await?;
+        let mut client = context.dial_for(Purpose::Upgrade, peer, url).await?;
         let request = calls_request(&context.identity, peer.id, url, config.call_bytes_max);
-        let response = client.get(&request, &config.head, config.timeouts.head).await?;
+        let response = client.get(&request).await?;
         let text = match response.status {
             101 => Vec::new(),
-            _ => client.text(&response, config.timeouts.head).await.0,
+            _ => client.text(&response).await.0,
         };
         let bytes_max =
             check_calls_response(&response, &text, &context.identity)?.min(config.call_bytes_max);
@@ -115,7 +114,7 @@ impl CallerTask {
                     Some(())
                 })?;
                 known_bytes = 0;
-                if let ReceivedFrame::Whole { .. } = received {
+                if let Arrived::Whole { .. } = received {
                     peer.calls.answered.fetch_add(1, Ordering::Relaxed);
                 }
                 link.receive(received)

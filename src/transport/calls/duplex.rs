@@ -7,6 +7,7 @@ use super::inbox::NoFrame;
 use crate::transport::net::progress::ProgressTimeout;
 use crate::transport::net::progress_reports::{Flow, PeerProgress, ProgressWatch};
 use crate::transport::net::socket::limit_unsent;
+use crate::transport::net::timer::Ticks;
 use crate::transport::{BoxSocket, ConnectionError, TransportConfig};
 use bytes::{Buf, BytesMut};
 use std::io;
@@ -14,7 +15,6 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncReadExt, AsyncWrite};
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 const READ_BYTES: usize = 64 << 10;
 
@@ -28,7 +28,7 @@ pub(crate) struct Duplex {
     /// How many bytes of `batch` the socket has accepted.
     written: usize,
     needs_flush: bool,
-    heartbeats: Interval,
+    heartbeats: Ticks,
     read_timeout: ProgressTimeout,
     write_timeout: ProgressTimeout,
     progress: Arc<PeerProgress>,
@@ -45,16 +45,13 @@ impl Duplex {
     ) -> Self {
         // Otherwise a small call would wait behind megabytes in the socket.
         config.socket.unsent_bytes.inspect(|bytes| limit_unsent(&socket, *bytes));
-        let period = config.timeouts.heartbeat;
-        let mut heartbeats = interval_at(Instant::now() + period, period);
-        heartbeats.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Self {
             socket,
             received,
             batch: Vec::new(),
             written: 0,
             needs_flush: false,
-            heartbeats,
+            heartbeats: Ticks::new(config.timeouts.heartbeat),
             read_timeout: ProgressTimeout::new(config.timeouts.read),
             write_timeout: ProgressTimeout::new(config.timeouts.write),
             watch: ProgressWatch::new(Flow::Calls),
@@ -126,7 +123,7 @@ impl Duplex {
         mut encode: impl FnMut(&mut Vec<u8>),
     ) -> Poll<io::Result<()>> {
         let mut owes_heartbeat = false;
-        while self.heartbeats.poll_tick(cx).is_ready() {
+        while self.heartbeats.poll(cx).is_ready() {
             owes_heartbeat = true;
         }
         for _ in 0..SYSTEM_CALLS_PER_POLL {

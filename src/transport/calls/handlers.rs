@@ -10,7 +10,7 @@ use crate::{GroupId, MemberId};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
 use std::sync::{Arc, PoisonError, RwLock};

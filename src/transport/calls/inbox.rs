@@ -38,7 +38,7 @@ struct Partial<T> {
 
 /// The meaning of a frame.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum ReceivedFrame<T> {
+pub(crate) enum Arrived<T> {
     /// A link heartbeat, or a piece that is not the last.
     Nothing,
     /// A whole request or answer. The body is missing if it was not admitted.
@@ -66,10 +66,10 @@ impl<T> Inbox<T> {
         &mut self,
         input: &mut &[u8],
         admit: impl FnOnce(usize) -> Option<T>,
-    ) -> Result<ReceivedFrame<T>, NoFrame> {
+    ) -> Result<Arrived<T>, NoFrame> {
         let mut rest = Reader::new(input);
         let received = match rest.u8().ok_or(Incomplete)? {
-            HEARTBEAT => ReceivedFrame::Nothing,
+            HEARTBEAT => Arrived::Nothing,
             kind @ (REQUEST | ANSWER) => self.begin(kind, false, &mut rest, admit)?,
             SPARE => match rest.u8().ok_or(Incomplete)? {
                 kind @ (REQUEST | ANSWER) => self.begin(kind, true, &mut rest, admit)?,
@@ -87,7 +87,7 @@ impl<T> Inbox<T> {
                 let id = rest.u64().ok_or(Incomplete)?;
                 let mut lanes = self.lanes.iter_mut();
                 let was_partial = lanes.any(|lane| lane.take_if(|it| it.id == id).is_some());
-                ReceivedFrame::Cancel { id, was_partial }
+                Arrived::Cancel { id, was_partial }
             }
             _ => return Err(NoFrame::Invalid("a frame has an unknown type")),
         };
@@ -101,7 +101,7 @@ impl<T> Inbox<T> {
         is_spare: bool,
         rest: &mut Reader<'_>,
         admit: impl FnOnce(usize) -> Option<T>,
-    ) -> Result<ReceivedFrame<T>, NoFrame> {
+    ) -> Result<Arrived<T>, NoFrame> {
         let id = rest.u64().ok_or(Incomplete)?;
         let left = u32::from_be_bytes(rest.array().ok_or(Incomplete)?);
         let left = usize::try_from(left).ok().filter(|it| *it <= self.bytes_max);
@@ -133,7 +133,7 @@ impl<T> Inbox<T> {
                 self.block.extend_from_slice(piece);
                 (self.block.split().freeze(), held)
             });
-            return Ok(ReceivedFrame::Whole { id, head, body });
+            return Ok(Arrived::Whole { id, head, body });
         }
         *lane = Some(Partial { id, head, left, body: admit(left).map(|held| (Vec::new(), held)) });
         Ok(add(lane, piece))
@@ -150,7 +150,7 @@ fn take<'a>(rest: &mut Reader<'a>, bytes: usize) -> Result<&'a [u8], NoFrame> {
 }
 
 /// Adds a piece to the body in `lane`.
-fn add<T>(lane: &mut Option<Partial<T>>, piece: &[u8]) -> ReceivedFrame<T> {
+fn add<T>(lane: &mut Option<Partial<T>>, piece: &[u8]) -> Arrived<T> {
     if let Some(Partial { left, body, .. }) = lane {
         if let Some((body, _)) = body {
             // The memory doubles as the bytes arrive, and ends at the exact length.
@@ -163,8 +163,8 @@ fn add<T>(lane: &mut Option<Partial<T>>, piece: &[u8]) -> ReceivedFrame<T> {
     }
     match lane.take_if(|partial| partial.left == 0) {
         Some(Partial { id, head, body, .. }) => {
-            ReceivedFrame::Whole { id, head, body: body.map(|(body, held)| (body.into(), held)) }
+            Arrived::Whole { id, head, body: body.map(|(body, held)| (body.into(), held)) }
         }
-        None => ReceivedFrame::Nothing,
+        None => Arrived::Nothing,
     }
 }

@@ -7,7 +7,7 @@
 
 use super::frame::{FrameHead, KNOWS_SPARE, Status, class_of};
 use super::handlers::outcome;
-use super::inbox::{NoFrame, ReceivedFrame, detach};
+use super::inbox::{Arrived, NoFrame, detach};
 use super::outbox::{BATCH_BYTES, Outbox};
 use super::room::Windows;
 use crate::GroupId;
@@ -100,10 +100,6 @@ impl CallLink {
         Self { opened, dialing: Semaphore::new(0), ended, state: Mutex::default() }
     }
 
-    fn state(&self) -> MutexGuard<'_, LinkState> {
-        lock(&self.state)
-    }
-
     /// Makes a call. `may_have_run` is set when this future ends or is dropped.
     pub(crate) async fn call(
         &self,
@@ -132,7 +128,7 @@ impl CallLink {
         room: OwnedSemaphorePermit,
     ) -> Option<(u64, oneshot::Receiver<(Status, Bytes)>)> {
         let (answer, answered) = oneshot::channel();
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if self.ended.get().is_some() {
             return None;
         }
@@ -153,7 +149,7 @@ impl CallLink {
         request: Bytes,
         caller: Ordered,
     ) -> Result<(), CallErrorKind> {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if let Some((why, _)) = self.ended.get() {
             return Err(why.clone());
         }
@@ -170,14 +166,14 @@ impl CallLink {
     }
 
     pub(crate) fn has_unsent(&self, group: GroupId) -> bool {
-        self.state().sequences.get(&group).is_some_and(|it| !it.is_empty())
+        lock(&self.state).sequences.get(&group).is_some_and(|it| !it.is_empty())
     }
 
     /// Withdraws an ordered call unless it is sent. Returns whether it has done so. `cancels` also ends a call that is sent.
     pub(crate) fn withdraw(&self, id: u64, caller: &Ordered, cancels: bool) -> bool {
         let is_same =
             |it: &Ordered| it.token == caller.token && Arc::ptr_eq(&it.sink, &caller.sink);
-        let mut guard = self.state();
+        let mut guard = lock(&self.state);
         let state = &mut *guard;
         let mut sequence = state.sequences.get_mut(&caller.group);
         let is_withdrawn = if let Some(Sequence { waiting, .. }) = &mut sequence
@@ -202,7 +198,7 @@ impl CallLink {
     }
 
     pub(crate) fn should_yield(&self) -> bool {
-        take(&mut self.state().should_yield)
+        take(&mut lock(&self.state).should_yield)
     }
 
     /// Lets the calls begin.
@@ -213,14 +209,14 @@ impl CallLink {
     }
 
     pub(crate) fn heard(&self) {
-        self.state().heard = Some(Instant::now());
+        lock(&self.state).heard = Some(Instant::now());
     }
 
     /// Returns whether to use this link for a new call. It retires once the callee has been silent for `silence_max`.
     ///
     /// A call that is written to a broken connection may have run, so its caller cannot repeat it.
     pub(crate) fn takes_calls(&self, silence_max: Duration) -> bool {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         state.is_retired |= state.heard.is_some_and(|heard| heard.elapsed() > silence_max);
         !state.is_retired && self.ended.get().is_none()
     }
@@ -231,12 +227,12 @@ impl CallLink {
 
     /// Whether the link is being dialed, or has an open call.
     pub(crate) fn is_busy(&self) -> bool {
-        self.is_dialing() || !self.state().is_idle()
+        self.is_dialing() || !lock(&self.state).is_idle()
     }
 
     /// Returns whether the link has retired and has no open call. It then ends, under the same lock that a new call needs.
     pub(crate) fn end_if_retired(&self) -> bool {
-        let state = self.state();
+        let state = lock(&self.state);
         let is_done = state.is_retired && state.is_idle();
         if is_done {
             self.ended.get_or_init(|| (Replaced.into(), Instant::now()));
@@ -247,7 +243,7 @@ impl CallLink {
     /// Encodes the next batch. If there is none, the next call wakes `writer`.
     pub(crate) fn encode(&self, out: &mut Vec<u8>, writer: &Waker) {
         let Some((bytes_max, windows)) = self.opened.get() else { return };
-        let (mut guard, mut refused) = (self.state(), Vec::new());
+        let (mut guard, mut refused) = (lock(&self.state), Vec::new());
         let state = &mut *guard;
         loop {
             let before = out.len();
@@ -277,24 +273,22 @@ impl CallLink {
 
     /// Lets the callee send further answers beside a long one.
     pub(crate) fn offer_spare_lanes(&self) {
-        self.state().offer_spare_lanes();
+        lock(&self.state).offer_spare_lanes();
     }
 
     /// Ends the call that a frame of the callee answers.
-    pub(crate) fn receive(&self, received: ReceivedFrame<()>) -> Result<(), NoFrame> {
+    pub(crate) fn receive(&self, received: Arrived<()>) -> Result<(), NoFrame> {
         let (id, answer) = match received {
-            ReceivedFrame::Nothing => return Ok(()),
-            ReceivedFrame::Whole {
-                id,
-                head: FrameHead::Answer(status),
-                body: Some((body, ())),
-            } => (id, Some((status, body))),
-            ReceivedFrame::Whole { .. } => {
+            Arrived::Nothing => return Ok(()),
+            Arrived::Whole { id, head: FrameHead::Answer(status), body: Some((body, ())) } => {
+                (id, Some((status, body)))
+            }
+            Arrived::Whole { .. } => {
                 return Err(NoFrame::Invalid("the callee sent a request"));
             }
-            ReceivedFrame::Cancel { id, .. } => (id, None),
+            Arrived::Cancel { id, .. } => (id, None),
         };
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if id == KNOWS_SPARE && answer.is_none() && state.has_offered_spare_lanes {
             state.outbox.has_spare_lanes = true;
             return Ok(());
@@ -327,7 +321,7 @@ impl CallLink {
         self.dialing.close();
         self.opened.get().inspect(|(_, windows)| windows.close());
         // The outbox stays, because it tells each caller whether its request has left.
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let (calls, sequences) = (take(&mut state.calls), take(&mut state.sequences));
         drop(state);
         let queued = calls.into_values().filter_map(|call| match call.caller {
@@ -445,7 +439,7 @@ impl Drop for Waiting<'_> {
         if self.is_answered {
             return;
         }
-        let mut state = self.link.state();
+        let mut state = lock(&self.link.state);
         *self.may_have_run = state.cancel(self.id, self.class);
         wake_writer(state);
     }

@@ -10,7 +10,7 @@ use crate::{GroupId, MemberId};
 use bytes::Bytes;
 use rustc_hash::FxHashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::task::Waker;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -41,7 +41,7 @@ impl OpenCalls {
     }
 
     pub(crate) fn contains(&self, id: u64) -> bool {
-        self.0.state().open.contains_key(&id)
+        lock(&self.0.state).open.contains_key(&id)
     }
 
     pub(crate) fn open(
@@ -51,13 +51,13 @@ impl OpenCalls {
         request: Bytes,
         room: Option<OwnedSemaphorePermit>,
     ) -> Call {
-        self.0.state().open.insert(id, room);
+        lock(&self.0.state).open.insert(id, room);
         Call { from, group, request, reply: Some((self.0.clone(), id)) }
     }
 
     /// Returns whether the call was open. It then gets no answer.
     pub(crate) fn cancel(&self, id: u64) -> bool {
-        let was_open = self.0.state().open.remove(&id).is_some();
+        let was_open = lock(&self.0.state).open.remove(&id).is_some();
         // The handler may hold a large answer while it waits.
         let full = self.0.backlogs.iter().filter(|it| was_open && it.is_full());
         full.for_each(|backlog| backlog.drained.notify_waiters());
@@ -66,7 +66,7 @@ impl OpenCalls {
 
     /// Passes on the answers that are ready. The next one wakes `waker`.
     pub(crate) fn take_ready(&self, waker: &Waker, take: impl FnMut(Ready)) {
-        let mut state = self.0.state();
+        let mut state = lock(&self.0.state);
         state.waker.get_or_insert_with(|| waker.clone()).clone_from(waker);
         state.ready.drain(..).for_each(take);
     }
@@ -74,7 +74,7 @@ impl OpenCalls {
 
 impl Drop for OpenCalls {
     fn drop(&mut self) {
-        let state = std::mem::take(&mut *self.0.state());
+        let state = std::mem::take(&mut *lock(&self.0.state));
         drop(state);
     }
 }
@@ -83,10 +83,6 @@ impl Replies {
     #[allow(clippy::indexing_slicing, reason = "the array has a place for each class")]
     fn backlog(&self, bytes: usize) -> &Arc<Backlog> {
         &self.backlogs[class_of(bytes)]
-    }
-
-    fn state(&self) -> MutexGuard<'_, RepliesState> {
-        lock(&self.state)
     }
 }
 
@@ -103,7 +99,7 @@ impl Call {
     pub fn answer(&self, result: Result<Bytes, String>) {
         let Some((replies, id)) = &self.reply else { return };
         let (status, body) = encode(result, replies.bytes_max);
-        let mut state = replies.state();
+        let mut state = lock(&replies.state);
         if state.open.remove(id).is_some() {
             let unwritten = replies.backlog(body.len()).clone().add(body.len());
             state.ready.push((*id, status, body, unwritten));
@@ -116,7 +112,7 @@ impl Call {
     /// Whether the caller still waits for an answer.
     #[must_use]
     pub fn is_open(&self) -> bool {
-        self.reply.as_ref().is_some_and(|(replies, id)| replies.state().open.contains_key(id))
+        self.reply.as_ref().is_some_and(|(replies, id)| lock(&replies.state).open.contains_key(id))
     }
 
     /// Whether so many answers of about this length wait for the connection that the handler should hold back its own.

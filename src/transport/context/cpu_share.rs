@@ -2,7 +2,8 @@
 //!
 //! `accept/secure.rs` makes the handshakes, and `slots.rs` limits the number of connections.
 
-use std::future::{Future, poll_fn};
+use crate::transport::net::first::next_poll;
+use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
@@ -43,20 +44,10 @@ impl CpuShare {
             drop(next);
             match step {
                 Poll::Ready(output) => return output,
-                Poll::Pending => woken().await,
+                Poll::Pending => next_poll().await,
             }
         }
     }
-}
-
-/// Waits until the task is woken.
-async fn woken() {
-    let mut is_first = true;
-    poll_fn(|_| match std::mem::take(&mut is_first) {
-        true => Poll::Pending,
-        false => Poll::Ready(()),
-    })
-    .await;
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use crate::http::Headers;
 use crate::transport::PeerUrl;
 use crate::transport::peer::Peer;
 use crate::transport::peer::contact::{Claim, Membership};
-use crate::transport::protocol::identity::{PEER_URLS, Process, SERVER_FROM};
+use crate::transport::protocol::identity::{PEER_URLS, Process, SERVER_FROM, parse_header};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -85,7 +85,7 @@ pub(crate) fn claim(from: Option<SocketAddr>, headers: &Headers) -> Claim {
 
 /// Returns the id in the header of a request.
 pub(crate) fn sender(headers: &Headers) -> Option<MemberId> {
-    std::str::from_utf8(headers.get(SERVER_FROM)?).ok()?.parse().ok()
+    parse_header(headers, SERVER_FROM)
 }
 
 /// Returns the addresses that the sender of a request or a response names as its own.

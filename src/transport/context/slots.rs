@@ -10,7 +10,7 @@
 use crate::transport::lock;
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use tokio::sync::oneshot;
 
 /// How many slots the connections from one unknown address may take.
@@ -75,10 +75,6 @@ impl ConnectionSlots {
         Self { unknown_max, taken: Mutex::default() }
     }
 
-    fn taken(&self) -> MutexGuard<'_, TakenSlots> {
-        lock(&self.taken)
-    }
-
     /// Takes a slot. If none is free, the oldest connection is evicted.
     ///
     /// `is_reader` says that the address reads a stream. Behind NAT, that is the only sign of a peer. Such an address
@@ -92,7 +88,7 @@ impl ConnectionSlots {
         let is_known = is_peer || is_reader;
         let (evict, evicted) = oneshot::channel();
         let address = from.map(|from| from.ip());
-        let mut taken = self.taken();
+        let mut taken = lock(&self.taken);
         taken.make_room_at(address, is_known, false);
         if !is_known {
             taken.make_room(self.unknown_max, |entry| !entry.is_known);
@@ -116,17 +112,17 @@ impl ConnectionSlots {
         struct Protected<'a>(&'a ConnectionSlots, u64);
         impl Drop for Protected<'_> {
             fn drop(&mut self) {
-                self.0.taken().set_protected(self.1, false);
+                lock(&self.0.taken).set_protected(self.1, false);
             }
         }
-        self.taken().set_protected(number, true);
+        lock(&self.taken).set_protected(number, true);
         Protected(self, number)
     }
 
     /// Keeps strangers from evicting connection `number`, whose client has shown a certificate or the secret.
     #[cfg(any(feature = "secret", feature = "tls-no-provider"))]
     pub(crate) fn authenticated(&self, number: u64, from: Option<SocketAddr>) {
-        let mut taken = self.taken();
+        let mut taken = lock(&self.taken);
         taken.make_room_at(from.map(|from| from.ip()), true, true);
         if let Some(entry) = taken.entries.iter_mut().find(|entry| entry.number == number) {
             (entry.is_known, entry.is_authenticated) = (true, true);
@@ -135,7 +131,7 @@ impl ConnectionSlots {
 
     /// Ends all connections without a stream.
     pub(crate) fn clear(&self) {
-        self.taken().entries.clear();
+        lock(&self.taken).entries.clear();
     }
 }
 
@@ -188,7 +184,7 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.slots.taken().entries.retain(|entry| entry.number != self.number);
+        lock(&self.slots.taken).entries.retain(|entry| entry.number != self.number);
     }
 }
 

@@ -6,7 +6,6 @@
 use crate::http::Headers;
 use crate::transport::context::TaskContext;
 use crate::transport::context::remotes::sender;
-use crate::transport::net::client::HttpClient;
 use crate::transport::peer::Peer;
 use crate::transport::protocol::identity::Process;
 use crate::transport::protocol::request::arrival_request;
@@ -20,12 +19,12 @@ const NOT_AWAITED: u16 = 204;
 ///
 /// A failure needs no report. The first message to the peer dials again.
 pub(crate) async fn is_awaited<M: 'static>(context: &TaskContext<M>, peer: &Peer) -> bool {
-    let (config, urls) = (&context.config, peer.contact().urls());
+    let urls = peer.contact().urls();
     let asking = async {
         for url in &urls {
-            let Ok(mut client) = HttpClient::dial(context, peer, url).await else { continue };
+            let Ok(mut client) = context.dial(peer, url).await else { continue };
             let request = arrival_request(&context.identity, peer.id, url);
-            if let Ok(head) = client.get(&request, &config.head, config.timeouts.head).await {
+            if let Ok(head) = client.get(&request).await {
                 return head.status != NOT_AWAITED;
             }
         }

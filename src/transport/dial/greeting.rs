@@ -7,7 +7,7 @@ use crate::MemberId;
 use crate::http::ResponseHead;
 use crate::transport::context::TaskContext;
 use crate::transport::net::client::HttpClient;
-use crate::transport::protocol::identity::{CLUSTER_ID, GREETING, Process};
+use crate::transport::protocol::identity::{CLUSTER_ID, GREETING, Process, parse_header};
 use crate::transport::protocol::request::{check_probe_response, greeting_request};
 #[cfg(feature = "secret")]
 use crate::transport::protocol::secret::{Keyring, Prover, SESSION};
@@ -98,13 +98,12 @@ impl HttpClient {
         url: &PeerUrl,
         authorization: Option<&str>,
     ) -> Result<Greeted, ConnectionError> {
-        let (limits, within) = (&context.config.head, context.config.timeouts.head);
-        let head = match self.get(&greeting_request(url, authorization), limits, within).await {
+        let head = match self.get(&greeting_request(url, authorization)).await {
             // A server for gRPC answers with a frame of HTTP/2.
             Err(ConnectionError::Head(_)) => Err(ConnectionError::NotRaftwire),
             other => other,
         }?;
-        let (text, _) = self.text(&head, within).await;
+        let (text, _) = self.text(&head).await;
         match head.headers.get(CLUSTER_ID) {
             Some(cluster) if cluster == context.identity.cluster_text.as_bytes() => {}
             Some(_) => return Err(ConnectionError::ClusterMismatch),
@@ -118,8 +117,7 @@ impl HttpClient {
                 });
             }
         }
-        let member =
-            head.headers.get(GREETING).and_then(|id| str::from_utf8(id).ok()?.parse().ok());
+        let member = parse_header(&head.headers, GREETING);
         Ok(Greeted { head, text, member })
     }
 }

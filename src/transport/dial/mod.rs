@@ -22,38 +22,38 @@ use tokio::time::{Instant, timeout};
 /// How long the old network waits for the first lookup of a peer's name.
 const VERDICT_WAIT_MAX: Duration = Duration::from_millis(50);
 
-impl HttpClient {
+impl<M: 'static> TaskContext<M> {
     /// Connects to `peer` at `url`.
-    pub(crate) async fn dial<M: 'static>(
-        context: &TaskContext<M>,
+    pub(crate) async fn dial(
+        &self,
         peer: &Peer,
         url: &PeerUrl,
-    ) -> Result<Self, ConnectionError> {
-        Self::dial_for(Purpose::Requests, context, peer, url).await
+    ) -> Result<HttpClient, ConnectionError> {
+        self.dial_for(Purpose::Requests, peer, url).await
     }
 
-    pub(crate) async fn dial_for<M: 'static>(
+    pub(crate) async fn dial_for(
+        &self,
         purpose: Purpose,
-        context: &TaskContext<M>,
         peer: &Peer,
         url: &PeerUrl,
-    ) -> Result<Self, ConnectionError> {
-        let dialed = match context.config.has_secret() || context.peers.detection.is_on() {
-            true => Box::pin(Self::dial_and_greet(context, peer, url)).await,
-            false => Self::connect(purpose, context, peer, url).await,
+    ) -> Result<HttpClient, ConnectionError> {
+        let dialed = match self.config.has_secret() || self.peers.detection.is_on() {
+            true => Box::pin(self.dial_and_greet(peer, url)).await,
+            false => self.connect(purpose, peer, url).await,
         };
         peer.contact().dialed(url, dialed.as_ref().err());
         dialed
     }
 
-    async fn dial_and_greet<M: 'static>(
-        context: &TaskContext<M>,
+    async fn dial_and_greet(
+        &self,
         peer: &Peer,
         url: &PeerUrl,
-    ) -> Result<Self, ConnectionError> {
+    ) -> Result<HttpClient, ConnectionError> {
         // A greeting speaks only for its own connection, so a proxy must open a tunnel.
-        let connect = || Self::connect(Purpose::Upgrade, context, peer, url);
-        let detection = &context.peers.detection;
+        let connect = || self.connect(Purpose::Upgrade, peer, url);
+        let detection = &self.peers.detection;
         let record = |finding, error: Option<&ConnectionError>| {
             if detection.is_on() {
                 let mut contact = peer.contact();
@@ -71,14 +71,14 @@ impl HttpClient {
         let connected = match timeout(VERDICT_WAIT_MAX, &mut connecting).await {
             Ok(connected) => connected,
             Err(_) => {
-                if context.dialer.names.awaits_first_lookup(url) {
+                if self.dialer.names.awaits_first_lookup(url) {
                     peer.contact().lookup_is_slow();
                 }
                 connecting.await
             }
         };
         let mut client = connected.inspect_err(not_connected)?;
-        let is_reusable = client.introduce(context, peer.id, url).await;
+        let is_reusable = client.introduce(self, peer.id, url).await;
         let error = is_reusable.as_ref().err();
         record(Finding::of_greeting(error, url.is_tls()), error);
         if let Err(ConnectionError::MemberMismatch | ConnectionError::ClusterMismatch) = is_reusable
@@ -88,57 +88,34 @@ impl HttpClient {
         if is_reusable.inspect_err(|_| client.failed())? { Ok(client) } else { connect().await }
     }
 
-    /// Fails if a replaced process has answered, and the peer's name no longer points to its address.
-    ///
-    /// While a lookup is slow, a dial tries the last known address. A frozen process may wake up there.
-    #[expect(clippy::needless_pass_by_ref_mut, reason = "a socket is not `Sync`")]
-    pub(crate) async fn check_process(
-        &mut self,
-        peer: &Peer,
-        process: Option<Process>,
-    ) -> Result<(), ConnectionError> {
-        let is_contested = peer.contact().is_contested(process);
-        match &self.place {
-            Some((name, address)) if is_contested && !name.confirms(*address).await => {
-                Err(ConnectionError::Moved)
-            }
-            _ => Ok(()),
-        }
-    }
-
     /// Connects without a greeting.
-    pub(crate) async fn connect<M: 'static>(
+    pub(crate) async fn connect(
+        &self,
         purpose: Purpose,
-        context: &TaskContext<M>,
         peer: &Peer,
         url: &PeerUrl,
-    ) -> Result<Self, ConnectionError> {
-        context.check_dial(peer.id, url)?;
-        let via = context.config.proxies.as_ref().and_then(|it| it.via(url, purpose));
+    ) -> Result<HttpClient, ConnectionError> {
+        self.config.check_urls(peer.id, std::slice::from_ref(url)).map_err(not_dialed)?;
+        let via = self.config.proxies.as_ref().and_then(|it| it.via(url, purpose));
         let (socket, place) = if let Some(via) = &via {
-            (Box::pin(via.open(&context.dialer)).await.map_err(ConnectionError::Dial)?, None)
+            (Box::pin(via.open(&self.dialer)).await.map_err(ConnectionError::Dial)?, None)
         } else {
-            let located = context.dialer.locate(url).await;
-            let addresses = context.dialer.names.addresses(url);
+            let located = self.dialer.locate(url).await;
+            let addresses = self.dialer.names.addresses(url);
             peer.contact().resolved(url, &addresses, None);
             // The error of a late dial contains `DialTimeout`.
             located.map_err(|it| it.downcast().unwrap_or_else(ConnectionError::Dial))?
         };
-        context.check_dialed(peer.id, url, &socket)?;
+        self.check_dialed(peer.id, url, &socket)?;
         // Anyone may use the proxy, so its address must not count as that of the peer.
         if via.is_none() {
             let named = place.as_ref().map(|(_, address)| *address);
             let address = named.or_else(|| (*socket).carrier()?.peer_addr().ok());
             peer.contact().resolved(url, &[], address.map(|it| it.ip()));
         }
-        Ok(Self { via, place, reported: Some(peer.reported.clone()), ..Self::new(socket) })
-    }
-}
-
-impl<M: 'static> TaskContext<M> {
-    /// Checks a URL before it is dialed.
-    fn check_dial(&self, peer: MemberId, url: &PeerUrl) -> Result<(), ConnectionError> {
-        self.config.check_urls(peer, std::slice::from_ref(url)).map_err(not_dialed)
+        let mut client = HttpClient::new(socket, self.config.head, self.config.timeouts.head);
+        (client.via, client.place, client.reported) = (via, place, Some(peer.reported.clone()));
+        Ok(client)
     }
 
     /// Checks a socket that was dialed, before anything is written to it.
@@ -160,13 +137,31 @@ impl<M: 'static> TaskContext<M> {
             false => config.plain_url(peer, url),
         };
         if config.cleartext == Cleartext::Refuse {
-            return Err(not_dialed(refusal(
-                &fact,
-                "Pass the socket through Tls::connect as a BoxSocket",
-            )));
+            let remedy = "Pass the socket through Tls::connect as a BoxSocket";
+            return Err(not_dialed(refusal(&fact, remedy)));
         }
         self.emit(&Event::Cleartext { peer: Some(peer), reason: &fact });
         Ok(())
+    }
+}
+
+impl HttpClient {
+    /// Fails if a replaced process has answered, and the peer's name no longer points to its address.
+    ///
+    /// While a lookup is slow, a dial tries the last known address. A frozen process may wake up there.
+    #[expect(clippy::needless_pass_by_ref_mut, reason = "a socket is not `Sync`")]
+    pub(crate) async fn check_process(
+        &mut self,
+        peer: &Peer,
+        process: Option<Process>,
+    ) -> Result<(), ConnectionError> {
+        let is_contested = peer.contact().is_contested(process);
+        match &self.place {
+            Some((name, address)) if is_contested && !name.confirms(*address).await => {
+                Err(ConnectionError::Moved)
+            }
+            _ => Ok(()),
+        }
     }
 }
 

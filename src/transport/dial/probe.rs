@@ -82,7 +82,7 @@ impl<M: TransportMessage> Prober<M> {
         let Some(url) = peer.contact().url() else { return };
         let before = peer.contact().process();
         let mut greeted = pin!(peer.while_at(&url, async {
-            let mut client = HttpClient::dial(context, peer, &url).await.ok()?;
+            let mut client = context.dial(peer, &url).await.ok()?;
             let greeted = client.greet(context, &url, None).await.ok()?;
             client.check_process(peer, greeted.process()).await.ok()?;
             (greeted.member == Some(peer.id)).then_some(greeted)
@@ -131,7 +131,7 @@ impl<M: TransportMessage> Prober<M> {
         {
             return Ok(measurement);
         }
-        let client = HttpClient::dial(&self.context, &self.peer, url).await?;
+        let client = self.context.dial(&self.peer, url).await?;
         self.request(url, client).await
     }
 
@@ -140,11 +140,9 @@ impl<M: TransportMessage> Prober<M> {
         url: &PeerUrl,
         mut client: HttpClient,
     ) -> Result<Measurement, ConnectionError> {
-        let config = &self.context.config;
-        let within = config.timeouts.head;
         let start = Instant::now();
-        let head = client.get(&probe_request(url), &config.head, within).await?;
-        let (text, is_complete) = client.text(&head, within).await;
+        let head = client.get(&probe_request(url)).await?;
+        let (text, is_complete) = client.text(&head).await;
         let (round_trip, now) = (start.elapsed(), Timestamp::now());
         let peer_time = check_probe_response(head.status, &text)?;
         if is_complete && head.keeps_alive() {

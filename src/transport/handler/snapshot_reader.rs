@@ -5,18 +5,16 @@
 use crate::GroupId;
 use crate::http::{Body, BodyError, BodyErrorKind};
 use crate::transport::net::body::{BYTES_PER_TIMEOUT_MIN, BodyTimeout, SocketBody};
+use crate::transport::net::first::{First, first};
 use crate::transport::net::socket::set_read_threshold;
 use crate::transport::report::snapshot_counters::SnapshotCounters;
 use crate::transport::{BoxSocket, ConnectionError};
 use bytes::{Buf, BytesMut};
 use std::fmt;
 use std::fs::{self, File};
-use std::future::{Future, poll_fn};
 use std::io::{self, BufRead, Read, Write};
 use std::path::{Path, PathBuf};
-use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::Poll;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -160,14 +158,10 @@ impl BufRead for SnapshotReader {
             }
             let Self { socket, unparsed, body, timeout, canceled, .. } = self;
             let mut body = SocketBody { socket, unparsed, body, timeout };
-            let next = runtime.block_on(async {
-                let mut next = pin!(body.next());
-                poll_fn(|cx| match Pin::new(&mut *canceled).poll(cx) {
-                    Poll::Ready(_) => Poll::Ready(Err(ConnectionError::Stopped)),
-                    Poll::Pending => next.as_mut().poll(cx),
-                })
-                .await
-            });
+            let next = match runtime.block_on(first(canceled, body.next())) {
+                First::Left(_) => Err(ConnectionError::Stopped),
+                First::Right(next) => next,
+            };
             self.piece = next.map_err(io_error)?.unwrap_or_default();
         }
         if self.piece.len() as u64 > self.bytes_left_max {

@@ -9,7 +9,9 @@ use super::{Family, Rows, Scrape, Value};
 use crate::error::Fault;
 use crate::transport::peer::Peer;
 use crate::transport::report::snapshot_counters::SnapshotCounters;
-use crate::transport::{PeerStats, PeerStatus, PipelineStats, QueueLevel, StreamKind, StreamStats};
+use crate::transport::{
+    PeerStats, PeerStatus, PipelineStats, QueueLevel, SnapshotStats, StreamKind, StreamStats,
+};
 use prometheus::proto::MetricType::{self, COUNTER, GAUGE, HISTOGRAM};
 
 /// The label of all senders that are not peers.
@@ -32,12 +34,11 @@ pub(super) const FAMILIES: &[Family] = &[
         "The current number of known peers.",
         &["Local", "Remote"],
         |source, rows| {
-            let local = source.metrics.local.to_string();
             // etcd counts the member itself too.
-            rows.add(&[&local, &local], 1_u64);
-            source.each(|id, _, _| rows.add(&[&local, id], 1_u64));
+            rows.add(&[&source.local, &source.local], 1_u64);
+            source.each(|id, _, _| rows.add(&[&source.local, id], 1_u64));
             for removed in source.metrics.peers.removed() {
-                rows.add(&[&local, &removed.to_string()], 0_u64);
+                rows.add(&[&source.local, &removed.to_string()], 0_u64);
             }
         },
     ),
@@ -47,8 +48,8 @@ pub(super) const FAMILIES: &[Family] = &[
         "The current number of active peer connections.",
         &["Local", "Remote"],
         |source, rows| {
-            let local = source.metrics.local.to_string();
-            source.each(|id, stats, _| rows.add(&[&local, id], u64::from(stats.is_active())));
+            source
+                .each(|id, stats, _| rows.add(&[&source.local, id], u64::from(stats.is_active())));
         },
     ),
     family(
@@ -57,8 +58,7 @@ pub(super) const FAMILIES: &[Family] = &[
         "The total number of disconnected peers.",
         &["Local", "Remote"],
         |source, rows| {
-            let local = source.metrics.local.to_string();
-            source.each(|id, stats, _| rows.add(&[&local, id], stats.disconnections));
+            source.each(|id, stats, _| rows.add(&[&source.local, id], stats.disconnections));
         },
     ),
     family(
@@ -151,30 +151,21 @@ pub(super) const FAMILIES: &[Family] = &[
         "etcd_network_snapshot_receive_success",
         "Total number of successful snapshot receives",
         &["From"],
-        |source, rows| {
-            source.each(|id, stats, _| rows.add(&[id], stats.snapshots_received.succeeded));
-            rows.add(&[UNKNOWN], source.unknown().1.stats().succeeded);
-        },
+        |source, rows| source.each_sender(rows, |snapshots| snapshots.succeeded),
     ),
     family(
         GAUGE,
         "etcd_network_snapshot_receive_inflights_total",
         "Total number of inflight snapshot receives",
         &["From"],
-        |source, rows| {
-            source.each(|id, stats, _| rows.add(&[id], stats.snapshots_received.in_flight));
-            rows.add(&[UNKNOWN], source.unknown().1.stats().in_flight);
-        },
+        |source, rows| source.each_sender(rows, |snapshots| snapshots.in_flight),
     ),
     family(
         COUNTER,
         "etcd_network_snapshot_receive_failures",
         "Total number of snapshot receive failures",
         &["From"],
-        |source, rows| {
-            source.each(|id, stats, _| rows.add(&[id], stats.snapshots_received.failed));
-            rows.add(&[UNKNOWN], source.unknown().1.stats().failed);
-        },
+        |source, rows| source.each_sender(rows, |snapshots| snapshots.failed),
     ),
     family(
         HISTOGRAM,
@@ -319,11 +310,7 @@ pub(super) const ADAPTER_FAMILIES: &[Family] = &[
         "raftwire_peer_misconfigured",
         "Whether a setting makes the dials to the peer fail, such as a secret or an address.",
         &["Remote"],
-        |source, rows| {
-            source.each(|id, _, peer| {
-                rows.add(&[id], u64::from(peer.status().fault == Some(Fault::Settings)));
-            });
-        },
+        |source, rows| source.each_flag(rows, |it| Some(it.fault == Some(Fault::Settings))),
     ),
     family(
         GAUGE,
@@ -353,6 +340,11 @@ impl Scrape<'_> {
                 rows.add(&[id, stream.kind.name()], value(stream));
             }
         });
+    }
+
+    fn each_sender(&self, rows: &mut Rows, value: fn(SnapshotStats) -> u64) {
+        self.each(|id, stats, _| rows.add(&[id], value(stats.snapshots_received)));
+        rows.add(&[UNKNOWN], value(self.unknown().1.stats()));
     }
 
     fn each_queue(&self, mut read: impl FnMut(&[&str], QueueLevel)) {

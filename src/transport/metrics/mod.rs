@@ -11,7 +11,7 @@ use crate::MemberId;
 use crate::buf::Pool;
 use crate::transport::peer::Peer;
 use crate::transport::peer::peers::Peers;
-use crate::transport::report::histogram::Durations;
+use crate::transport::report::histogram::{self, Durations};
 use crate::transport::report::names::MemberNames;
 use crate::transport::{PeerStats, TransportConfig};
 use families::{ADAPTER_FAMILIES, FAMILIES};
@@ -100,6 +100,7 @@ impl Collector for Metrics {
         let peers = self.peers.all().into_iter();
         let source = Scrape {
             metrics: self,
+            local: self.local.to_string(),
             peers: peers.map(|peer| (peer.id.to_string(), peer.stats(), peer)).collect(),
         };
         families(&self.names).map(|family| family.read(&source)).collect()
@@ -109,6 +110,7 @@ impl Collector for Metrics {
 /// The statistics from which all metrics are made.
 struct Scrape<'a> {
     metrics: &'a Metrics,
+    local: String,
     /// The id of each peer as text, its statistics, and its other counters.
     peers: Vec<(String, PeerStats, Arc<Peer>)>,
 }
@@ -203,14 +205,14 @@ impl From<Duration> for Value {
     }
 }
 
-impl<const BUCKETS: usize> From<&crate::transport::report::histogram::Histogram<BUCKETS>>
+impl<const BUCKETS: usize, const FIRST_US: u64> From<&histogram::Histogram<BUCKETS, FIRST_US>>
     for Value
 {
-    fn from(histogram: &crate::transport::report::histogram::Histogram<BUCKETS>) -> Self {
+    fn from(histogram: &histogram::Histogram<BUCKETS, FIRST_US>) -> Self {
         let Durations { buckets, count, sum } = histogram.durations();
         let mut cumulative = 0;
         // Doubling is exact, so that the bounds have the same digits as etcd's.
-        let mut bound = histogram.first_bound.as_secs_f64() / 2.0;
+        let mut bound = Duration::from_micros(FIRST_US).as_secs_f64() / 2.0;
         let buckets = buckets.into_iter().map(|count| {
             cumulative += count;
             bound *= 2.0;

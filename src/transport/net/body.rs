@@ -24,7 +24,7 @@ pub(crate) const BYTES_PER_TIMEOUT_MIN: u32 = 64 << 10;
 /// Waiting uses the time up, and received bytes restore it.
 #[derive(Debug)]
 pub(crate) struct BodyTimeout {
-    timeout: Duration,
+    pub(crate) timeout: Duration,
     left: Duration,
     /// Set if the sender is to learn that its posted message arrives.
     pub(crate) progress: Option<Arc<PeerProgress>>,

@@ -11,9 +11,12 @@ use crate::transport::protocol::snapshot_part::SNAPSHOT;
 use crate::transport::{BoxSocket, ConnectionError, Via, lock};
 use bytes::{Buf, BytesMut};
 use std::borrow::Cow;
+use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
@@ -32,6 +35,9 @@ pub(crate) struct HttpClient {
     pub(crate) socket: BoxSocket,
     /// Bytes that were received and not parsed.
     pub(crate) received: BytesMut,
+    limits: HeadLimits,
+    /// How long the server may take for a head, or for the text of an error.
+    timeout: Duration,
     /// The proxy, if the connection has one.
     pub(crate) via: Option<Via>,
     /// The host name, and the address of it that was dialed.
@@ -43,10 +49,12 @@ pub(crate) struct HttpClient {
 }
 
 impl HttpClient {
-    pub(crate) fn new(socket: BoxSocket) -> Self {
+    pub(crate) fn new(socket: BoxSocket, limits: HeadLimits, timeout: Duration) -> Self {
         Self {
             socket,
             received: BytesMut::with_capacity(1 << 10),
+            limits,
+            timeout,
             via: None,
             place: None,
             session: None,
@@ -79,32 +87,24 @@ impl HttpClient {
     }
 
     /// Sends a request without a body, and returns the head of the response.
-    pub(crate) async fn get(
-        &mut self,
-        request: &[u8],
-        limits: &HeadLimits,
-        within: Duration,
-    ) -> Result<ResponseHead, ConnectionError> {
-        let request = self.addressed(request);
+    pub(crate) async fn get(&mut self, request: &[u8]) -> Result<ResponseHead, ConnectionError> {
+        let (request, within) = (self.addressed(request), self.timeout);
         let exchange = async {
             write_all(&mut self.socket, &request).await.map_err(ConnectionError::Io)?;
-            self.response(limits).await
+            self.response().await
         };
         let response =
             timeout(within, exchange).await.unwrap_or(Err(ConnectionError::DialTimeout(within)));
         response.inspect_err(|_| self.failed())
     }
 
-    /// Parses the head of the next response. Returns `None` if it is not complete.
-    pub(crate) fn parse_head(
-        &self,
-        limits: &HeadLimits,
-    ) -> Result<Option<(ResponseHead, usize)>, ConnectionError> {
+    /// Takes the head of the next response from the received bytes. Returns `None` if it is not complete.
+    pub(crate) fn take_head(&mut self) -> Result<Option<ResponseHead>, ConnectionError> {
         if self.received.iter().zip(TLS_ALERT).all(|(byte, range)| range.contains(byte)) {
             let is_whole = self.received.len() >= TLS_ALERT.len();
             return if is_whole { Err(ConnectionError::NeedsTls) } else { Ok(None) };
         }
-        let parsed = ResponseHead::parse(&self.received, limits)?;
+        let parsed = ResponseHead::parse(&self.received, &self.limits)?;
         if let (Some((head, _)), Some(reported)) = (&parsed, &self.reported)
             && (head.status == 412 || head.headers.get(GREETING).is_some())
         {
@@ -125,35 +125,30 @@ impl HttpClient {
                 None => {}
             }
         }
-        Ok(parsed)
+        let Some((head, len)) = parsed else { return Ok(None) };
+        self.received.advance(len);
+        Ok(Some(head))
+    }
+
+    /// Reads more bytes of a response.
+    pub(crate) fn poll_receive(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<(), ConnectionError>> {
+        let read = ready!(pin!(self.socket.read_buf(&mut self.received)).poll(cx));
+        Poll::Ready((read.map_err(ConnectionError::Io)? > 0).ok_or(ConnectionError::HeadTruncated))
     }
 
     /// Reads the head of the next response.
-    pub(crate) async fn response(
-        &mut self,
-        limits: &HeadLimits,
-    ) -> Result<ResponseHead, ConnectionError> {
+    pub(crate) async fn response(&mut self) -> Result<ResponseHead, ConnectionError> {
         let mut interim = 0;
         loop {
-            match self.parse_head(limits)? {
+            match self.take_head()? {
+                Some(head) if !head.is_interim() => return Ok(head),
                 // Interim responses, such as `100 Continue`, precede the real one.
-                Some((head, len)) if head.is_interim() => {
-                    self.received.advance(len);
-                    interim += 1;
-                    if interim > INTERIM_MAX {
-                        return Err(ConnectionError::status(head.status, &[]));
-                    }
-                    continue;
-                }
-                Some((head, len)) => {
-                    self.received.advance(len);
-                    return Ok(head);
-                }
-                None => {}
-            }
-            let read = self.socket.read_buf(&mut self.received).await;
-            if read.map_err(ConnectionError::Io)? == 0 {
-                return Err(ConnectionError::HeadTruncated);
+                Some(_) if interim < INTERIM_MAX => interim += 1,
+                Some(head) => return Err(ConnectionError::status(head.status, &[])),
+                None => poll_fn(|cx| self.poll_receive(cx)).await?,
             }
         }
     }
@@ -161,13 +156,12 @@ impl HttpClient {
     /// Reads the body of a response, or its first bytes if it is long. Returns what could be read.
     ///
     /// Also returns whether the body was read to its end, so that the connection can be used again.
-    pub(crate) async fn text(&mut self, head: &ResponseHead, within: Duration) -> (Vec<u8>, bool) {
+    pub(crate) async fn text(&mut self, head: &ResponseHead) -> (Vec<u8>, bool) {
         let mut text = Vec::new();
         let Ok(mut body) = head.body("GET") else {
             return (text, false);
         };
-        let reading = self.read_text(&mut body, &mut text);
-        let _ = timeout(within, reading).await;
+        let _ = timeout(self.timeout, self.read_text(&mut body, &mut text)).await;
         // The last read may have gone past the limit.
         text.truncate(ERROR_TEXT_BYTES_MAX);
         (text, body.is_over())
@@ -200,10 +194,11 @@ mod tests {
         let body = [b'x'; 3000];
         for arrived in [0, 1000, 1025, 3000] {
             let (socket, mut server) = tokio::io::duplex(body.len());
-            let mut client = HttpClient::new(Box::new(socket));
+            let mut client =
+                HttpClient::new(Box::new(socket), HeadLimits::default(), Duration::from_secs(60));
             client.received.extend_from_slice(&body[..arrived]);
             server.write_all(&body[arrived..]).await.unwrap();
-            let (text, _) = client.text(&head, Duration::from_secs(60)).await;
+            let (text, _) = client.text(&head).await;
             assert_eq!(text.len(), ERROR_TEXT_BYTES_MAX, "{arrived}");
         }
     }

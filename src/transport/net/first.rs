@@ -1,6 +1,6 @@
-//! Waits for the first of two futures.
+//! Waits for the first of two futures, or for the next poll.
 //!
-//! It stands for `tokio::select!`, because the library does not use tokio's macros. Timeouts are in `progress.rs`.
+//! `first` stands for `tokio::select!`, because the library does not use tokio's macros. Timeouts are in `progress.rs`.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -23,4 +23,10 @@ pub(crate) async fn first<L, R>(
         Poll::Pending => right.as_mut().poll(cx).map(First::Right),
     })
     .await
+}
+
+/// Waits until the task is polled again. Unlike `yield_now`, it does not wake the task.
+pub(crate) async fn next_poll() {
+    let mut is_first = true;
+    poll_fn(|_| if std::mem::take(&mut is_first) { Poll::Pending } else { Poll::Ready(()) }).await;
 }

@@ -13,7 +13,7 @@ use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -82,27 +82,20 @@ impl Drop for Running {
 }
 
 impl HostNames {
-    fn all(&self) -> MutexGuard<'_, Vec<HostName>> {
-        lock(&self.0)
-    }
-
     /// Returns the addresses of the last lookup of `url`, if there was one.
     pub(crate) fn addresses(&self, url: &PeerUrl) -> Vec<SocketAddr> {
-        self.all()
-            .iter()
-            .rfind(|name| name.0.0 == *url)
-            .map(HostName::addresses)
-            .unwrap_or_default()
+        let names = lock(&self.0);
+        names.iter().rfind(|name| name.0.0 == *url).map(HostName::addresses).unwrap_or_default()
     }
 
     /// Whether a lookup of `url` is running, and no earlier lookup has answered.
     pub(crate) fn awaits_first_lookup(&self, url: &PeerUrl) -> bool {
         let awaits = |state: &Lookups| state.answers == 0 && !state.running.is_empty();
-        self.all().iter().any(|name| name.0.0 == *url && awaits(&name.state()))
+        lock(&self.0).iter().any(|name| name.0.0 == *url && awaits(&name.state()))
     }
 
     pub(crate) fn of(&self, url: &PeerUrl) -> HostName {
-        let mut names = self.all();
+        let mut names = lock(&self.0);
         let name = match names.iter().rposition(|name| name.0.0 == *url) {
             Some(at) => names.remove(at),
             None => HostName(Arc::new((url.clone(), watch::Sender::default()))),

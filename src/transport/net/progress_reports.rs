@@ -11,9 +11,8 @@ use super::progress::ProgressTimeout;
 use super::socket::replace_user_timeout;
 use crate::raftpb::Head;
 use crate::transport::{BoxSocket, StreamKind, lock};
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -65,10 +64,6 @@ struct Confirmed {
 }
 
 impl PeerProgress {
-    fn confirmed(&self) -> MutexGuard<'_, Confirmed> {
-        lock(&self.confirmed)
-    }
-
     /// Records that a stream from the peer has opened.
     pub(crate) fn begin_reading(&self, flow: Flow) {
         self.read_bytes[flow as usize].store(0, Relaxed);
@@ -98,7 +93,7 @@ impl PeerProgress {
 
     /// Records that a stream of appends to the peer has opened.
     pub(crate) fn begin_appends(&self, earlier_bytes: u64) {
-        let mut confirmed = self.confirmed();
+        let mut confirmed = lock(&self.confirmed);
         (confirmed.times[Flow::Appends as usize], confirmed.earlier_bytes) = (None, earlier_bytes);
     }
 
@@ -106,7 +101,7 @@ impl PeerProgress {
     #[cold]
     pub(crate) fn receive(&self, heartbeat: &Head) {
         let has = |flow: usize| heartbeat.commit & (1 << flow) != 0;
-        let mut confirmed = self.confirmed();
+        let mut confirmed = lock(&self.confirmed);
         for flow in (0..FLOWS).filter(|flow| has(*flow)) {
             confirmed.times[flow] = Some(Instant::now());
         }
@@ -117,13 +112,13 @@ impl PeerProgress {
 
     /// Whether the peer has recently reported that it is reading a posted message. `within` is the maximum age of that report.
     pub(crate) fn is_reading_posts(&self, within: Duration) -> bool {
-        self.confirmed().times[Flow::Posted as usize].is_some_and(|at| at.elapsed() < within)
+        lock(&self.confirmed).times[Flow::Posted as usize].is_some_and(|at| at.elapsed() < within)
     }
 
     /// Whether the peer has recently reported that it is reading appends, and has not read `written_bytes` yet.
     /// `within` is the maximum age of that report.
     pub(crate) fn is_reading_appends(&self, written_bytes: u64, within: Duration) -> bool {
-        let Confirmed { times, append_bytes, earlier_bytes } = *self.confirmed();
+        let Confirmed { times, append_bytes, earlier_bytes } = *lock(&self.confirmed);
         times[Flow::Appends as usize].is_some_and(|at| at.elapsed() < within)
             && earlier_bytes.saturating_add(append_bytes) < written_bytes
     }
@@ -186,7 +181,7 @@ impl ProgressWatch {
         socket: &BoxSocket,
         timeout: &mut ProgressTimeout,
     ) {
-        let last = progress.confirmed().times[self.flow as usize];
+        let last = lock(&progress.confirmed).times[self.flow as usize];
         if let Some(last) = last.filter(|last| *last > self.last) {
             self.last = last;
             timeout.extend_from(last);

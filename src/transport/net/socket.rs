@@ -5,15 +5,15 @@
 use super::names::HostNames;
 use crate::transport::{ConnectionError, PeerUrl};
 #[cfg(any(target_os = "linux", target_os = "android"))]
-use nix::{libc, setsockopt_impl, sockopt_impl, sys::socket::SetSockOpt};
+use nix::sys::socket::SetSockOpt;
+#[cfg(any(target_os = "linux", target_os = "android"))]
+use nix::{libc, setsockopt_impl, sockopt_impl};
 use socket2::{SockRef, TcpKeepalive};
 use std::any::Any;
-use std::fmt;
-use std::future::Future;
-use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::time::Duration;
+use std::{fmt, io};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::{TcpStream, lookup_host};
 #[cfg(feature = "tls-no-provider")]
@@ -136,8 +136,6 @@ pub(crate) fn limit_unsent(socket: &BoxSocket, bytes: u32) {
         // An error only means that heartbeats may be delayed.
         let _ = SockRef::from(socket).set_tcp_notsent_lowat(bytes);
     }
-    #[cfg(not(any(target_os = "linux", target_os = "android")))]
-    let _ = (socket, bytes);
 }
 
 /// Sets [`SocketOptions::user_timeout`]. Returns the former value.
@@ -147,8 +145,6 @@ pub(crate) fn replace_user_timeout(socket: &BoxSocket, new: Option<Duration>) ->
         let former = socket.tcp_user_timeout().ok()?;
         return socket.set_tcp_user_timeout(new).ok().and(former);
     }
-    #[cfg(not(any(target_os = "linux", target_os = "android")))]
-    let _ = (socket, new);
     None
 }
 
@@ -163,8 +159,6 @@ pub(crate) fn delay_acks(socket: &BoxSocket) {
         // An error only means that reads cost more.
         let _ = SockRef::from(socket).set_tcp_quickack(false);
     }
-    #[cfg(not(any(target_os = "linux", target_os = "android")))]
-    let _ = socket;
 }
 
 #[cfg(any(target_os = "linux", target_os = "android"))]
@@ -186,8 +180,6 @@ pub(crate) fn set_read_threshold(socket: &BoxSocket, bytes: usize) {
         // An error only means that the reader is woken more often.
         let _ = ReadThreshold.set(socket, &bytes);
     }
-    #[cfg(not(any(target_os = "linux", target_os = "android")))]
-    let _ = (socket, bytes);
 }
 
 /// Lets the system hold `bytes` that the reader has not taken yet, up to half of the limit in `tcp_rmem`.
@@ -200,8 +192,6 @@ pub(crate) fn grow_receive_buffer(socket: &BoxSocket, bytes: usize) {
         // An error only means that the buffer keeps its size.
         let _ = ReadThreshold.set(socket, &bytes).and_then(|()| ReadThreshold.set(socket, &1));
     }
-    #[cfg(not(any(target_os = "linux", target_os = "android")))]
-    let _ = (socket, bytes);
 }
 
 /// A socket of any type.
@@ -377,10 +367,8 @@ impl Dial for TcpDial {
         }
         Box::pin(async move {
             let name = dialer.names.of(&url);
-            Ok(name
-                .connect(|| dialer.resolve(&url), |address| dialer.dial_at(&url, address))
-                .await?
-                .0)
+            let dial = |address| dialer.dial_at(&url, address);
+            Ok(name.connect(|| dialer.resolve(&url), dial).await?.0)
         })
     }
 

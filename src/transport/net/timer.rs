@@ -5,7 +5,6 @@
 //!
 //! The durations are in `settings/config.rs`, and `progress.rs` builds the timeout for a silent peer.
 
-use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;

@@ -13,6 +13,7 @@ use crate::raftpb::RaftMessage;
 use crate::transport::report::message_class::{is_peer_message, payload_bytes};
 use crate::transport::send::{LockedQueue, PipelineLane, SendQueue, Sending};
 use crate::transport::{MessageClass, SendError, StreamKind, lock};
+use ConnectionKind::{Answers, Message, MsgApp, Pipeline};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
@@ -36,16 +37,10 @@ const fn choices(
     has_large_proposal: bool,
 ) -> &'static [ConnectionKind] {
     match class {
-        MessageClass::Append => {
-            &[ConnectionKind::MsgApp, ConnectionKind::Pipeline, ConnectionKind::Message]
-        }
-        MessageClass::AppendResponse if is_duplex => {
-            &[ConnectionKind::Answers, ConnectionKind::Message, ConnectionKind::Pipeline]
-        }
-        _ if has_large_proposal && !class.is_bulk() => {
-            &[ConnectionKind::Pipeline, ConnectionKind::Message]
-        }
-        _ => &[ConnectionKind::Message, ConnectionKind::Pipeline],
+        MessageClass::Append => &[MsgApp, Pipeline, Message],
+        MessageClass::AppendResponse if is_duplex => &[Answers, Message, Pipeline],
+        _ if has_large_proposal && !class.is_bulk() => &[Pipeline, Message],
+        _ => &[Message, Pipeline],
     }
 }
 
@@ -60,13 +55,8 @@ pub(super) struct LastConnection {
 impl LastConnection {
     /// Returns one for each of [`PipelineLane::ALL`], and then one for the answers on a duplex connection.
     pub(super) fn all() -> [Self; 4] {
-        [
-            ConnectionKind::MsgApp,
-            ConnectionKind::Message,
-            ConnectionKind::Message,
-            ConnectionKind::Answers,
-        ]
-        .map(|usual| Self { last: Mutex::new(usual), is_changed: AtomicBool::new(false) })
+        [MsgApp, Message, Message, Answers]
+            .map(|usual| Self { last: Mutex::new(usual), is_changed: AtomicBool::new(false) })
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, ConnectionKind> {
@@ -145,15 +135,13 @@ impl Peer {
         let overtakes = choices[0] != usual;
         let queue = |choice| self.queue_of(choice, class);
         for &choice in choices.iter().filter(|choice| queue(**choice).is_open()) {
-            if (*last, choice) == (ConnectionKind::Pipeline, ConnectionKind::Message)
-                && usual != ConnectionKind::Answers
-            {
+            if (*last, choice) == (Pipeline, Message) && usual != Answers {
                 self.move_lane::<M>(PipelineLane::of(class), &last);
             }
             let earlier =
                 if choice == *last || overtakes { None } else { self.after(queue(*last), class) };
             // The end of a burst does not wake the pipeline.
-            let wakes = sending.wakes || choice == ConnectionKind::Pipeline;
+            let wakes = sending.wakes || choice == Pipeline;
             let sending = Sending { wakes, is_deferred: false, ..sending };
             let pushed = queue(choice).lock().push(message, class, sending, earlier);
             match pushed {
@@ -177,10 +165,10 @@ impl Peer {
     #[inline]
     fn queue_of(&self, choice: ConnectionKind, class: MessageClass) -> &SendQueue {
         match choice {
-            ConnectionKind::MsgApp => self.queue(StreamKind::MsgApp),
-            ConnectionKind::Message => self.queue(StreamKind::Message),
-            ConnectionKind::Answers => &self.answers,
-            ConnectionKind::Pipeline => self.pipeline(PipelineLane::of(class)),
+            MsgApp => self.queue(StreamKind::MsgApp),
+            Message => self.queue(StreamKind::Message),
+            Answers => &self.answers,
+            Pipeline => self.pipeline(PipelineLane::of(class)),
         }
     }
 
@@ -188,7 +176,7 @@ impl Peer {
     fn last_connection(&self, class: MessageClass) -> &LastConnection {
         let [lanes @ .., answers] = &self.last_connections;
         match self.usual_connection(class) {
-            ConnectionKind::Answers => answers,
+            Answers => answers,
             _ => &lanes[PipelineLane::of(class) as usize],
         }
     }

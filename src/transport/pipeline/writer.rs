@@ -17,19 +17,19 @@ use crate::transport::peer::contact::{Reporter, Role};
 use crate::transport::protocol::identity::Process;
 use crate::transport::protocol::request::{MESSAGE_LINE, check_post_response, message_head};
 use crate::transport::send::batch::BatchFormat;
-use crate::transport::send::encoder::{Encoder, RequestEncoder};
-use crate::transport::send::lane::PipelineLane;
-use crate::transport::send::queue::{Next, SendQueue, TakenBatch};
+use crate::transport::send::encoder::RequestEncoder;
+use crate::transport::send::queue::{Next, TakenBatch};
 use crate::transport::send::writer::poll_write;
+use crate::transport::send::{Encoder, PipelineLane, SendQueue};
 use crate::transport::{
     ConnectionError, Event, PeerUrl, Redial, StreamKind, TransportConfig, TransportMessage,
 };
 use bytes::Buf;
 use std::borrow::Cow;
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::oneshot;
@@ -138,7 +138,7 @@ impl<M: TransportMessage> PipelineWriter<M> {
     async fn probe(&self) -> Option<MemberId> {
         let (context, peer) = (&*self.context, &*self.peer);
         let url = peer.contact().url()?;
-        let mut client = HttpClient::dial(context, peer, &url).await.ok()?;
+        let mut client = context.dial(peer, &url).await.ok()?;
         let member = client.greet(context, &url, None).await.ok()?.member.unwrap_or(peer.id);
         if member != peer.id {
             client.shun_address(true);
@@ -298,7 +298,7 @@ impl<M: TransportMessage> OpenLane<M> {
         };
         let mut client = match self.client.take() {
             Some((client, used)) if used.elapsed() < REUSE_MAX => client,
-            _ => HttpClient::dial(&self.context, &self.peer, &self.url).await?,
+            _ => self.context.dial(&self.peer, &self.url).await?,
         };
         let config = &self.context.config;
         let counters = &self.peer.pipeline_counters;
@@ -336,18 +336,15 @@ impl<M: TransportMessage> OpenLane<M> {
             }
             // The peer may refuse a request before it has received all of it.
             loop {
-                if let Some((head, len)) = client.parse_head(&config.head)? {
-                    client.received.advance(len);
-                    if head.is_interim() {
-                        continue;
+                match client.take_head()? {
+                    Some(head) if head.is_interim() => {}
+                    Some(head) => return Poll::Ready(Ok(head)),
+                    // Received bytes are not counted as progress. Otherwise a peer could hold the lane for hours, with a
+                    // byte now and then.
+                    None => {
+                        client.received.reserve(1 << 10);
+                        ready!(client.poll_receive(cx))?;
                     }
-                    return Poll::Ready(Ok(head));
-                }
-                // Received bytes are not counted as progress. Otherwise a peer could hold the lane for hours, with a
-                // byte now and then.
-                match poll_received(&mut client, cx) {
-                    Poll::Ready(result) => result?,
-                    Poll::Pending => return Poll::Pending,
                 }
             }
         })
@@ -355,7 +352,7 @@ impl<M: TransportMessage> OpenLane<M> {
         .inspect_err(|_| client.failed())?;
         watch.end(&client.socket);
         if response.status != 204 {
-            let (text, is_complete) = client.text(&response, config.timeouts.head).await;
+            let (text, is_complete) = client.text(&response).await;
             let refusal = check_post_response(&response, &text, &self.context.identity).err();
             if matches!(refusal, Some(ConnectionError::MemberMismatch)) {
                 client.shun_address(true);
@@ -390,18 +387,6 @@ fn encoder<M>(context: &TaskContext<M>, peer: &Peer, url: &PeerUrl) -> Encoder {
     let mut codec = context.config.codec.clone();
     codec.may_drop_fields = context.identity.dialect.is_none();
     Encoder::Request(RequestEncoder::new(codec, head))
-}
-
-fn poll_received(
-    client: &mut HttpClient,
-    cx: &mut Context<'_>,
-) -> Poll<Result<(), ConnectionError>> {
-    client.received.reserve(1 << 10);
-    pin!(client.socket.read_buf(&mut client.received)).poll(cx).map(|read| match read {
-        Ok(0) => Err(ConnectionError::HeadTruncated),
-        Ok(_) => Ok(()),
-        Err(error) => Err(ConnectionError::Io(error)),
-    })
 }
 
 impl<M: TransportMessage> Drop for OpenLane<M> {

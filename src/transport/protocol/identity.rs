@@ -11,6 +11,7 @@ use super::stream_codec::StreamCodec;
 use crate::MemberId;
 use crate::http::Headers;
 use crate::transport::{StreamKind, Version};
+use std::str::FromStr;
 
 pub(crate) const CLUSTER_ID: &str = "X-Etcd-Cluster-Id";
 pub(crate) const MIN_CLUSTER_VERSION: &str = "X-Min-Cluster-Version";
@@ -149,7 +150,12 @@ pub(crate) fn names_duplex(headers: &Headers) -> bool {
 
 /// Reads the header [`CALL_BYTES_MAX`].
 pub(crate) fn read_call_bytes_max(headers: &Headers) -> Option<usize> {
-    std::str::from_utf8(headers.get(CALL_BYTES_MAX)?).ok()?.parse().ok()
+    parse_header(headers, CALL_BYTES_MAX)
+}
+
+/// Returns the value of a header, or `None` if it is missing or invalid.
+pub(crate) fn parse_header<T: FromStr>(headers: &Headers, name: &str) -> Option<T> {
+    str::from_utf8(headers.get(name)?).ok()?.parse().ok()
 }
 
 /// Reads a version header. A missing one means 2.0. Returns `None` if the version is invalid.

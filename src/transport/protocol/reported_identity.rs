@@ -2,11 +2,10 @@
 //!
 //! `settings/own_identity.rs` compares them with the settings.
 
-use super::identity::{CLUSTER_ID, DIALECT, GREETING, SERVER_FROM, SERVER_VERSION};
+use super::identity::{CLUSTER_ID, DIALECT, GREETING, SERVER_FROM, SERVER_VERSION, parse_header};
 use crate::http::Headers;
 use crate::transport::Version;
 use crate::{ClusterId, MemberId};
-use std::str::FromStr;
 
 /// The longest name of a dialect that is shown.
 const DIALECT_BYTES_MAX: usize = 32;
@@ -30,14 +29,12 @@ impl ReportedIdentity {
     }
 
     fn of(headers: &Headers, member_header: &str) -> Self {
-        fn parse<T: FromStr>(headers: &Headers, name: &str) -> Option<T> {
-            str::from_utf8(headers.get(name)?).ok()?.parse().ok()
-        }
         Self {
-            member: parse(headers, member_header),
-            cluster: parse(headers, CLUSTER_ID),
-            version: parse(headers, SERVER_VERSION),
-            dialect: parse(headers, DIALECT).filter(|it: &String| it.len() <= DIALECT_BYTES_MAX),
+            member: parse_header(headers, member_header),
+            cluster: parse_header(headers, CLUSTER_ID),
+            version: parse_header(headers, SERVER_VERSION),
+            dialect: parse_header(headers, DIALECT)
+                .filter(|it: &String| it.len() <= DIALECT_BYTES_MAX),
         }
     }
 }

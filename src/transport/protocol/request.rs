@@ -199,12 +199,8 @@ pub(crate) fn check_stream_response(
     codec: StreamCodec,
 ) -> Result<(), ConnectionError> {
     let server = read_version(&response.headers, SERVER_VERSION).ok_or(ConnectionError::Version)?;
-    let is_served = match codec {
-        StreamCodec::MsgAppV2 | StreamCodec::Message | StreamCodec::Groups(_) => {
-            server.serves_streams(&identity.version)
-        }
-        StreamCodec::Etcd2 { .. } => true,
-    };
+    let is_served =
+        matches!(codec, StreamCodec::Etcd2 { .. }) || server.serves_streams(&identity.version);
     // A proxy, or a member that is starting, answers with 5xx and may name no version.
     if !is_served && response.status < 500 {
         return Err(ConnectionError::Unsupported(codec.kind()));
@@ -279,8 +275,8 @@ pub(crate) fn check_probe_response(status: u16, text: &[u8]) -> Result<Timestamp
 pub(crate) fn precondition(text: &[u8]) -> ConnectionError {
     match text.trim_suffix(b"\n") {
         b"incompatible version" => ConnectionError::IncompatibleVersion,
-        b"cluster ID mismatch" => ConnectionError::ClusterMismatch,
-        b"clusterID mismatch" => ConnectionError::ClusterMismatch,
+        // The second spelling is that of etcd 2.
+        b"cluster ID mismatch" | b"clusterID mismatch" => ConnectionError::ClusterMismatch,
         b"to field mismatch" => ConnectionError::MemberMismatch,
         b"dialect mismatch" => ConnectionError::DialectMismatch,
         _ => ConnectionError::status(412, text),

@@ -22,10 +22,9 @@ pub(crate) enum StreamCodec {
 impl StreamCodec {
     pub(crate) const fn kind(self) -> StreamKind {
         match self {
-            Self::MsgAppV2 => StreamKind::MsgApp,
+            Self::MsgAppV2 | Self::Etcd2 { .. } => StreamKind::MsgApp,
             Self::Message => StreamKind::Message,
             Self::Groups(kind) => kind,
-            Self::Etcd2 { .. } => StreamKind::MsgApp,
         }
     }
 }

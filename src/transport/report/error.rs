@@ -8,9 +8,8 @@ use crate::error::{DecodeError, DecodeErrorKind, EncodeError, Fault};
 use crate::http::{BodyError, BodyErrorKind, HeadError};
 use crate::raftpb::MessageType;
 use crate::transport::StreamKind;
-use std::fmt;
-use std::io;
 use std::time::Duration;
+use std::{fmt, io};
 
 /// Why a stream could not be opened, or why it ended.
 ///

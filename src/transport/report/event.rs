@@ -4,9 +4,8 @@
 
 use crate::transport::{ConnectionError, MessageClass};
 use crate::{GroupId, MemberId};
-use std::fmt;
-use std::io;
 use std::net::SocketAddr;
+use std::{fmt, io};
 
 /// One of a peer's two streams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

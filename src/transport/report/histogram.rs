@@ -8,10 +8,9 @@ use std::time::Duration;
 
 /// Counts durations in buckets. The upper bound of each bucket is twice that of the bucket before.
 ///
-/// The buckets are those of etcd's histograms. Durations above the last bound only count in the total.
+/// The first bound is in microseconds. The buckets are those of etcd's histograms. Durations above the last bound only count in the total.
 #[derive(Debug)]
-pub(crate) struct Histogram<const BUCKETS: usize> {
-    pub(crate) first_bound: Duration,
+pub(crate) struct Histogram<const BUCKETS: usize, const FIRST_BOUND_US: u64> {
     durations: Mutex<Durations<BUCKETS>>,
 }
 
@@ -23,15 +22,19 @@ pub(crate) struct Durations<const BUCKETS: usize> {
     pub(crate) sum: Duration,
 }
 
-impl<const BUCKETS: usize> Histogram<BUCKETS> {
-    pub(crate) const fn new(first_bound: Duration) -> Self {
+impl<const BUCKETS: usize, const FIRST_BOUND_US: u64> Default
+    for Histogram<BUCKETS, FIRST_BOUND_US>
+{
+    fn default() -> Self {
         let durations = Durations { buckets: [0; BUCKETS], count: 0, sum: Duration::ZERO };
-        Self { first_bound, durations: Mutex::new(durations) }
+        Self { durations: Mutex::new(durations) }
     }
+}
 
+impl<const BUCKETS: usize, const FIRST_BOUND_US: u64> Histogram<BUCKETS, FIRST_BOUND_US> {
     pub(crate) fn add(&self, duration: Duration) {
         let mut durations = lock(&self.durations);
-        let mut bound = self.first_bound;
+        let mut bound = Duration::from_micros(FIRST_BOUND_US);
         for count in &mut durations.buckets {
             if duration <= bound {
                 *count += 1;
@@ -55,7 +58,7 @@ mod tests {
 
     #[test]
     fn a_bound_belongs_to_its_bucket() {
-        let histogram = Histogram::<3>::new(Duration::from_millis(1));
+        let histogram = Histogram::<3, 1_000>::default();
         for micros in [0, 1000, 1001, 2000, 4000, 4001] {
             histogram.add(Duration::from_micros(micros));
         }

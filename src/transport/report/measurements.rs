@@ -22,24 +22,12 @@ pub struct ProbeStats {
 }
 
 /// The measurements of a peer's prober.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Measurements {
     stats: Mutex<ProbeStats>,
-    pub(crate) round_trips: Histogram<16>,
+    pub(crate) round_trips: Histogram<16, 100>,
     #[cfg(feature = "serde")]
     latency: Mutex<crate::transport::LatencyStats>,
-}
-
-impl Default for Measurements {
-    fn default() -> Self {
-        let first_bound = Duration::from_micros(100);
-        Self {
-            stats: Mutex::default(),
-            round_trips: Histogram::new(first_bound),
-            #[cfg(feature = "serde")]
-            latency: Mutex::default(),
-        }
-    }
 }
 
 impl Measurements {

@@ -4,30 +4,17 @@
 
 use super::histogram::Histogram;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 use tokio::time::Instant;
 
 /// The counters of the snapshots in one direction.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct SnapshotCounters {
     in_flight: AtomicU64,
     succeeded: AtomicU64,
     failed: AtomicU64,
     bytes: AtomicU64,
     /// How long the successful ones took.
-    pub(crate) durations: Histogram<10>,
-}
-
-impl Default for SnapshotCounters {
-    fn default() -> Self {
-        Self {
-            in_flight: AtomicU64::default(),
-            succeeded: AtomicU64::default(),
-            failed: AtomicU64::default(),
-            bytes: AtomicU64::default(),
-            durations: Histogram::new(Duration::from_millis(100)),
-        }
-    }
+    pub(crate) durations: Histogram<10, 100_000>,
 }
 
 /// Statistics of the snapshot requests in one direction.

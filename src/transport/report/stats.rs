@@ -45,10 +45,6 @@ impl StreamCounters {
         (connections, Open(&self.incoming_open))
     }
 
-    fn is_incoming_open(&self) -> bool {
-        self.incoming_open.load(Ordering::Relaxed) > 0
-    }
-
     pub(crate) fn wrote(&self, bytes: usize) {
         self.write_calls.fetch_add(1, Ordering::Relaxed);
         self.written_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -127,7 +123,7 @@ impl StreamCounters {
         let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         StreamStats {
             kind,
-            is_incoming_open: self.is_incoming_open(),
+            is_incoming_open: load(&self.incoming_open) > 0,
             is_outgoing_open: outgoing,
             queue,
             write_calls: load(&self.write_calls),

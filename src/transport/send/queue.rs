@@ -28,7 +28,6 @@ use crate::raftpb::{Head, RaftMessage};
 use crate::transport::send::deferral::{Commits, Deferral};
 use crate::transport::{MessageClass, QueueLevel, QueueLimits, SendError};
 use std::collections::VecDeque;
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard};

@@ -24,8 +24,11 @@ use crate::transport::report::stats::StreamCounters;
 use crate::transport::{BoxSocket, ConnectionError, StreamKind, Timeouts};
 use bytes::Buf;
 use socket2::SockRef;
-use std::future::{Future, poll_fn};
-use std::io::{self, ErrorKind::Interrupted, ErrorKind::WouldBlock};
+use std::future::poll_fn;
+use std::io::{
+    self,
+    ErrorKind::{Interrupted, WouldBlock},
+};
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncWrite, AsyncWriteExt, copy, sink};

@@ -443,6 +443,13 @@ pub struct Timeouts {
     pub stop: Duration,
 }
 
+impl Timeouts {
+    /// Returns how long a snapshot in parts may pause. A sender needs up to four read timeouts to notice a dead connection.
+    pub(crate) fn snapshot_pause_max(&self) -> Duration {
+        self.read * 4 + self.resume
+    }
+}
+
 impl Default for Timeouts {
     fn default() -> Self {
         Self {

@@ -6,7 +6,6 @@ use crate::http::RequestHead;
 use crate::transport::HttpResponse;
 use bytes::Bytes;
 use std::fmt;
-use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use tokio::runtime::Handle;

@@ -6,7 +6,7 @@ use crate::buf::WriteQueue;
 use crate::transport::handler::snapshot_body::Source;
 use crate::transport::{ConnectionError, SnapshotBody};
 use bytes::{Buf, BufMut};
-use std::future::{self, Future, poll_fn};
+use std::future::{self, poll_fn};
 use std::io::{self, Read};
 use std::mem::take;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -16,26 +16,15 @@ use crate::transport::pipeline::delivery::{CODEC_LIMITS, Origin, explain_undecod
 use crate::transport::pipeline::receiver::MessageReceiver;
 use crate::transport::protocol::response::HttpResponse;
 use crate::transport::report::snapshot_counters::SnapshotCounters;
-use crate::transport::{BoxSocket, ConnectionError, Event, TransportMessage};
+use crate::transport::{ConnectionError, Event, TransportMessage};
 use bytes::BytesMut;
 use std::future::pending;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::task::spawn_blocking;
-
-/// The body of a snapshot request, and the socket that it arrives on.
-pub(crate) struct Incoming<'a> {
-    pub(crate) socket: &'a mut BoxSocket,
-    /// Bytes that were received and not parsed.
-    pub(crate) unparsed: &'a mut BytesMut,
-    pub(crate) body: &'a mut Body,
-    /// How long the sender may pause.
-    pub(crate) timeout: Duration,
-}
 
 /// Takes one of the places for snapshots. The error is the response.
 pub(crate) fn admit<M: 'static>(
@@ -63,7 +52,7 @@ pub(crate) fn admit<M: 'static>(
 pub(crate) async fn receive<M: TransportMessage>(
     context: &TaskContext<M>,
     origin: Origin,
-    incoming: Incoming<'_>,
+    incoming: SocketBody<'_>,
 ) -> Option<HttpResponse> {
     let counters = context.peers.snapshots_from(origin.named);
     let transfer = counters.start();
@@ -95,16 +84,10 @@ pub(crate) async fn receive<M: TransportMessage>(
 async fn save_and_deliver<M: TransportMessage>(
     context: &TaskContext<M>,
     origin: Origin,
-    incoming: Incoming<'_>,
+    mut incoming: SocketBody<'_>,
     counters: &Arc<SnapshotCounters>,
 ) -> Result<(), HttpResponse> {
-    let body = SocketBody {
-        socket: incoming.socket,
-        unparsed: incoming.unparsed,
-        body: incoming.body,
-        timeout: &mut BodyTimeout::new(incoming.timeout),
-    };
-    let (message, piece) = receive_envelope(context, origin, body).await?;
+    let (message, piece) = receive_envelope(context, origin, &mut incoming).await?;
     let from = origin.named.unwrap_or_else(|| message.head().from);
     let refused = |(status, reason)| {
         HttpResponse::error(status, &format!("failed to process raft message ({reason})"))
@@ -122,14 +105,14 @@ async fn save_and_deliver<M: TransportMessage>(
 async fn receive_envelope<M: TransportMessage>(
     context: &TaskContext<M>,
     origin: Origin,
-    mut body: SocketBody<'_>,
+    body: &mut SocketBody<'_>,
 ) -> Result<(M, BytesMut), HttpResponse> {
     let mut codec = context.config.codec.clone();
     let bytes_max = context.config.snapshot_limits.message_bytes_max;
     codec.limits.message_bytes_max = bytes_max;
     let mut receiver = MessageReceiver::<M>::new(codec, context.pool_for(origin.is_peer));
     let mut piece = BytesMut::new();
-    let message = receiver.receive_frame(&mut piece, &mut body).await.map_err(|error| {
+    let message = receiver.receive_frame(&mut piece, body).await.map_err(|error| {
         let text = match error {
             ConnectionError::Closed => "EOF".to_owned(),
             ConnectionError::Body(BodyError { kind: BodyErrorKind::Truncated, .. })
@@ -177,7 +160,7 @@ async fn save_database<M: TransportMessage>(
     origin: Origin,
     message: M,
     piece: BytesMut,
-    Incoming { socket, unparsed, body, timeout }: Incoming<'_>,
+    SocketBody { socket, unparsed, body, timeout }: SocketBody<'_>,
     counters: &Arc<SnapshotCounters>,
 ) -> Result<M, HttpResponse> {
     // Dropped when this task ends, so that the reader returns an error.
@@ -193,7 +176,7 @@ async fn save_database<M: TransportMessage>(
         is_too_large: false,
         reads_are_large: false,
         counters: counters.clone(),
-        timeout: BodyTimeout::new(timeout),
+        timeout: BodyTimeout::new(timeout.timeout),
         runtime: Some(Handle::current()),
         canceled,
         installation: None,

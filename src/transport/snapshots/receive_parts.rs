@@ -11,11 +11,11 @@
 //!
 //! `protocol/snapshot_part.rs` describes the requests, and `receive.rs` decodes their joined bytes.
 
-use super::receive::{self, Incoming};
+use super::receive;
 use crate::http::{Body, Headers};
 use crate::transport::context::TaskContext;
 use crate::transport::context::parted_snapshots::{ArrivedParts, Parted, SnapshotKey, stopped};
-use crate::transport::net::body::SocketBody;
+use crate::transport::net::body::{BodyTimeout, SocketBody};
 use crate::transport::net::first::{First, first};
 use crate::transport::pipeline::delivery::Origin;
 #[cfg(feature = "compression")]
@@ -122,14 +122,12 @@ fn open<M: TransportMessage>(
     let shared = context.clone();
     (context.spawner.task)(Box::pin(async move {
         let joined = JoinedParts { waiting, current: Bytes::new(), has_ended: false };
-        let timeouts = &shared.config.timeouts;
-        // A sender needs up to four read timeouts to notice that its connection is dead.
-        let pause_max = timeouts.read * 4 + timeouts.resume;
-        let incoming = Incoming {
+        let pause_max = shared.config.timeouts.snapshot_pause_max();
+        let incoming = SocketBody {
             socket: &mut (Box::new(tokio::io::join(joined, tokio::io::sink())) as BoxSocket),
             unparsed: &mut BytesMut::new(),
             body: &mut Body::until_close(),
-            timeout: if waits { NO_TIMEOUT } else { pause_max },
+            timeout: &mut BodyTimeout::new(if waits { NO_TIMEOUT } else { pause_max }),
         };
         let receiving = receive::receive(&shared, origin, incoming);
         let silence =

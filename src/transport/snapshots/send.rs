@@ -6,7 +6,6 @@ use crate::codec::message;
 use crate::raftpb::{MessageType, RaftMessage};
 use crate::transport::context::TaskContext;
 use crate::transport::handler::snapshot_body::Source;
-use crate::transport::net::client::HttpClient;
 use crate::transport::peer::Peer;
 use crate::transport::peer::snapshot_places::SnapshotPlace;
 use crate::transport::report::event::LogDetails;
@@ -14,7 +13,7 @@ use crate::transport::{
     ConnectionError, Event, SendError, SnapshotBody, TransportConfig, TransportMessage,
 };
 use crate::{GroupId, MemberId};
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -167,7 +166,7 @@ async fn send<M: TransportMessage>(
             match context.config.snapshot_limits.sends_parts {
                 true => send_parts::open(target, id, &url).await,
                 false if is_built => Ok(None),
-                false => HttpClient::dial(context, peer, &url).await.map(|_| None),
+                false => context.dial(peer, &url).await.map(|_| None),
             }
         };
         // No byte of the body is read yet, so the snapshot can follow a peer that moves.

@@ -11,7 +11,7 @@
 use super::pieces::Pieces;
 use super::send::Target;
 use crate::buf::WriteQueue;
-use crate::http::{HeadLimits, ResponseHead};
+use crate::http::ResponseHead;
 use crate::transport::net::client::HttpClient;
 #[cfg(feature = "compression")]
 use crate::transport::protocol::compression::PartCompressor;
@@ -53,21 +53,20 @@ pub(super) async fn open<M: TransportMessage>(
     id: u64,
     url: &PeerUrl,
 ) -> Result<Option<Opened>, ConnectionError> {
-    let Target { context, peer, group } = *target;
-    let (config, head) = (&context.config, PartHead { id, ..PartHead::default() });
-    let request = part_head(&context.identity, PartKind::Open, head, 0, (peer.id, group), url);
-    let waits = config.snapshot_limits.waits;
+    let Target { context, peer, .. } = *target;
+    let request = bodiless_head(target, PartKind::Open, id, url);
+    let waits = context.config.snapshot_limits.waits;
     let request = if waits { with_header(request, WAITS, "1") } else { request };
-    let mut client = HttpClient::dial(context, peer, url).await?;
+    let mut client = context.dial(peer, url).await?;
     // Parts need many unanswered requests on one connection, which few proxies allow.
     if client.forwarder().is_some() {
         return Ok(None);
     }
-    let response = client.get(&request, &config.head, config.timeouts.head).await?;
+    let response = client.get(&request).await?;
     if response.headers.get(SNAPSHOT).is_none() {
         return Ok(None);
     }
-    let (text, _) = client.text(&response, config.timeouts.head).await;
+    let (text, _) = client.text(&response).await;
     check_post_response(&response, &text, &context.identity)?;
     Ok(Some(Opened {
         client,
@@ -83,12 +82,11 @@ pub(super) async fn open<M: TransportMessage>(
 
 /// Tells the peer that no more parts follow. If that fails, the peer gives up by itself.
 pub(super) async fn cancel<M: TransportMessage>(target: &Target<'_, M>, id: u64) {
-    let Target { context, peer, group } = *target;
+    let Target { context, peer, .. } = *target;
     let Some(url) = peer.contact().url() else { return };
-    let (config, head) = (&context.config, PartHead { id, ..PartHead::default() });
-    let request = part_head(&context.identity, PartKind::Cancel, head, 0, (peer.id, group), &url);
-    if let Ok(mut client) = HttpClient::dial(context, peer, &url).await {
-        let _ = client.get(&request, &config.head, config.timeouts.head).await;
+    let request = bodiless_head(target, PartKind::Cancel, id, &url);
+    if let Ok(mut client) = context.dial(peer, &url).await {
+        let _ = client.get(&request).await;
     }
 }
 
@@ -140,16 +138,19 @@ pub(super) async fn send<M: TransportMessage>(
         peer.contact().skip(&url);
         sleep(context.config.redial.wait_min).await;
         url = peer.contact().url().ok_or(ConnectionError::NoUrl)?;
-        client = peer.while_at(&url, HttpClient::dial(context, peer, &url)).await.and_then(|it| it);
+        client = peer.while_at(&url, context.dial(peer, &url)).await.and_then(|it| it);
     }
 }
 
+/// Returns a request about snapshot `id` that carries no part.
+fn bodiless_head<M>(target: &Target<'_, M>, kind: PartKind, id: u64, url: &PeerUrl) -> Vec<u8> {
+    let head = PartHead { id, ..PartHead::default() };
+    part_head(&target.context.identity, kind, head, 0, (target.peer.id, target.group), url)
+}
+
 /// Returns the next response if it has arrived.
-async fn ready_response(
-    client: &mut HttpClient,
-    limits: &HeadLimits,
-) -> Result<Option<ResponseHead>, Interruption> {
-    let mut response = pin!(client.response(limits));
+async fn ready_response(client: &mut HttpClient) -> Result<Option<ResponseHead>, Interruption> {
+    let mut response = pin!(client.response());
     match poll_fn(|cx| Poll::Ready(response.as_mut().poll(cx))).await {
         Poll::Ready(response) => response.map(Some).map_err(Interruption::Broken),
         Poll::Pending => Ok(None),
@@ -197,11 +198,13 @@ impl<M: TransportMessage> Sender<'_, M> {
     async fn send_on(&mut self, mut client: HttpClient, url: &PeerUrl) -> Result<(), Interruption> {
         // The first part is answered before the second leaves. So a peer that refuses the snapshot gets little of it.
         self.window = self.window.min(1);
-        let (mut written, limits) = (0, &self.target.context.config.head);
+        let mut written = 0;
+        // By then a peer that cannot be told to wait has given up.
+        let stall_max = self.target.context.config.timeouts.snapshot_pause_max();
         loop {
             let has_end = self.unanswered.back().is_some_and(|part| part.bytes.is_empty());
             // Answers are read early. Otherwise a connection that breaks would lose them, and their parts be sent again.
-            let early = if written > 0 { ready_response(&mut client, limits).await? } else { None };
+            let early = if written > 0 { ready_response(&mut client).await? } else { None };
             let may_write = early.is_none() && written < self.window;
             if may_write && written < self.unanswered.len() {
                 self.write_part(&mut client, written, url).await.map_err(Interruption::Broken)?;
@@ -225,19 +228,15 @@ impl<M: TransportMessage> Sender<'_, M> {
                 self.pieces.spare = self.unanswered.pop_front().map_or(Vec::new(), |it| it.bytes);
                 self.window = if is_ready { WINDOW_PARTS } else { 0 };
             } else if self.waits {
-                self.write_wait(&mut client, url).await.map_err(Interruption::Broken)?;
+                let head = bodiless_head(self.target, PartKind::Wait, self.id, url);
+                let within = self.target.context.config.timeouts.write;
+                write(&mut client, &head, &[], within).await.map_err(Interruption::Broken)?;
                 let is_ready = self.read_response(&mut client, None, false).await?;
                 self.window = if is_ready { self.window.max(1) } else { 0 };
-            } else if self.reading_since.is_some_and(|since| since.elapsed() >= self.stall_max()) {
-                return Err(Interruption::Final(ConnectionError::WriteTimeout(self.stall_max())));
+            } else if self.reading_since.is_some_and(|since| since.elapsed() >= stall_max) {
+                return Err(Interruption::Final(ConnectionError::WriteTimeout(stall_max)));
             }
         }
-    }
-
-    /// Returns how long the body may stall if the peer cannot be told to wait. By then that peer has given up.
-    fn stall_max(&self) -> Duration {
-        let timeouts = &self.target.context.config.timeouts;
-        timeouts.read * 4 + timeouts.resume
     }
 
     /// Returns false if the body has no part yet, and it is time to tell that to the peer.
@@ -283,21 +282,6 @@ impl<M: TransportMessage> Sender<'_, M> {
         write(client, &head, body, context.config.timeouts.write.max(self.part_time * 2)).await
     }
 
-    #[allow(
-        clippy::needless_pass_by_ref_mut,
-        reason = "with a shared borrow, the future is not Send"
-    )]
-    async fn write_wait(
-        &mut self,
-        client: &mut HttpClient,
-        url: &PeerUrl,
-    ) -> Result<(), ConnectionError> {
-        let Target { context, peer, group } = *self.target;
-        let head = PartHead { id: self.id, ..PartHead::default() };
-        let head = part_head(&context.identity, PartKind::Wait, head, 0, (peer.id, group), url);
-        write(client, &head, &[], context.config.timeouts.write).await
-    }
-
     /// Reads the response to the oldest request, whose head may have arrived `early`. Returns false if the peer is busy.
     async fn read_response(
         &mut self,
@@ -306,14 +290,14 @@ impl<M: TransportMessage> Sender<'_, M> {
         is_end: bool,
     ) -> Result<bool, Interruption> {
         let context = self.target.context;
-        let (timeouts, limits) = (&context.config.timeouts, &context.config.head);
+        let timeouts = &context.config.timeouts;
         // A peer that cannot say that it is busy answers the end once it has saved the snapshot.
         let is_silent = is_end && !self.waits;
         // The slowest link that a receiver accepts needs four read timeouts for a part.
         let within = if is_silent { timeouts.snapshot } else { timeouts.read * 4 };
         let response = match early {
             Some(response) => response,
-            None => match timeout(within, client.response(limits)).await {
+            None => match timeout(within, client.response()).await {
                 Ok(response) => response.map_err(Interruption::Broken)?,
                 Err(_) if is_silent => {
                     return Err(Interruption::Final(ConnectionError::ReadTimeout(within)));
@@ -321,7 +305,7 @@ impl<M: TransportMessage> Sender<'_, M> {
                 Err(_) => return Err(Interruption::Broken(ConnectionError::ReadTimeout(within))),
             },
         };
-        let (text, _) = client.text(&response, timeouts.head).await;
+        let (text, _) = client.text(&response).await;
         if response.headers.get(SNAPSHOT).is_none() || response.status == DAMAGED {
             return Err(Interruption::Broken(ConnectionError::status(response.status, &text)));
         }

@@ -30,10 +30,10 @@ use crate::transport::net::progress::ProgressTimeout;
 use crate::transport::protocol::request::{check_post_response, snapshot_head};
 use crate::transport::{ConnectionError, PeerUrl, TransportMessage};
 use bytes::Buf;
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::pin::pin;
 use std::task::{Context, Poll};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 #[cfg(any(target_os = "linux", target_os = "android"))]
 use {
@@ -82,7 +82,7 @@ pub(super) async fn send<M: TransportMessage>(
             Database::Pieces(pieces)
         }
     };
-    let client = HttpClient::dial(context, peer, url).await?;
+    let client = context.dial(peer, url).await?;
     let progress = ProgressTimeout::new(config.timeouts.write);
     let mut request = RequestWriter { client, progress, pacer, waits };
     let head = snapshot_head(&context.identity, (peer.id, group), url);
@@ -98,9 +98,9 @@ pub(super) async fn send<M: TransportMessage>(
         Err(_) => return written,
     };
     let client = &mut request.client;
-    match timeout(within, client.response(&config.head)).await {
+    match timeout(within, client.response()).await {
         Ok(Ok(head)) => {
-            let (text, _) = client.text(&head, config.timeouts.head).await;
+            let (text, _) = client.text(&head).await;
             check_post_response(&head, &text, &context.identity)?;
             written
         }
@@ -251,12 +251,9 @@ impl RequestWriter<'_> {
 
     /// Resolves if the peer answers early, or closes the connection.
     fn poll_answered(&mut self, cx: &mut Context<'_>) -> Poll<ConnectionError> {
-        let HttpClient { socket, received, .. } = &mut self.client;
-        pin!(socket.read_buf(received)).poll(cx).map(|read| match read {
-            Ok(0) => ConnectionError::HeadTruncated,
-            Ok(_) => ConnectionError::UnexpectedBytes,
-            Err(error) => ConnectionError::Io(error),
-        })
+        self.client
+            .poll_receive(cx)
+            .map(|read| read.err().unwrap_or(ConnectionError::UnexpectedBytes))
     }
 }
 
@@ -317,6 +314,7 @@ mod tests {
     use crate::MemberId;
     use crate::codec::{CodecConfig, message::Encoder};
     use crate::raftpb::{Dialect, Message, MessageType, Snapshot, SnapshotMetadata};
+    use tokio::io::AsyncReadExt;
     use tokio::net::{TcpListener, TcpStream};
 
     #[tokio::test]
@@ -340,7 +338,10 @@ mod tests {
         Encoder::new(config).encode(&message, &mut envelope).unwrap();
 
         let (socket, mut peer) = tokio::io::duplex(1 << 10);
-        let (client, pacer) = (HttpClient::new(Box::new(socket)), Pacer::new(None));
+        let (client, pacer) = (
+            HttpClient::new(Box::new(socket), Default::default(), Duration::MAX),
+            Pacer::new(None),
+        );
         let progress = ProgressTimeout::new(Duration::from_secs(60));
         let mut request = RequestWriter { client, progress, pacer: &pacer, waits: true };
         let pieces = Pieces::new(None, SnapshotBody::new(&b"db"[..], 2), 2, false);

@@ -38,73 +38,11 @@ pub(super) struct Connected {
     pub(super) is_direct: bool,
 }
 
-/// Opens a stream from `peer` at `url`.
-pub(super) async fn connect<M: 'static>(
-    context: &TaskContext<M>,
-    peer: &Peer,
-    codec: StreamCodec,
-    url: &PeerUrl,
-    upgrade: &mut Upgrade,
-) -> Result<Connected, ConnectionError> {
-    let error = match connect_with(context, peer, codec, url, upgrade).await {
-        Err(error) => error,
-        connected => return connected,
-    };
-    let older = peer.etcd_2_term.fallback(&error, &context.identity).ok_or(error)?;
-    connect_with(context, peer, older, url, upgrade).await
-}
-
-async fn connect_with<M: 'static>(
-    context: &TaskContext<M>,
-    peer: &Peer,
-    codec: StreamCodec,
-    url: &PeerUrl,
-    upgrade: &mut Upgrade,
-) -> Result<Connected, ConnectionError> {
-    let opener = Opener::new(context, peer, codec, url, &mut upgrade.failed_probes).await?;
-    let mut client = opener.dial().await?;
-    // A proxy that reads the requests removes the upgrade.
-    let mut may_upgrade = context.identity.wants_duplex(codec) && client.forwarder().is_none();
-    if may_upgrade && !upgrade.skips_dial() {
-        let offer = opener.ask_for_offer(&mut client).await?;
-        may_upgrade = offer != Some(false);
-        if offer == Some(true) {
-            client = match opener.upgrade(client).await {
-                Err(error @ ConnectionError::DialTimeout(_)) => {
-                    upgrade.has_hung = true;
-                    return Err(error);
-                }
-                // A proxy may refuse an upgrade that it does not know, as Envoy does, or close the connection.
-                Err(_) => opener.dial().await?,
-                opened => return opened,
-            };
-        }
-    }
-    let request = stream_request(&context.identity, codec, peer.id, url);
-    let head = opener.get(&mut client, &with_compression(request, opener.compresses)).await?;
-    Ok(Connected { may_upgrade, ..opener.finish(client, head, false).await? })
-}
-
-/// Asks for a duplex stream, and for no other one if that fails.
-pub(super) async fn connect_duplex<M: 'static>(
-    context: &TaskContext<M>,
-    peer: &Peer,
-    codec: StreamCodec,
-    url: &PeerUrl,
-) -> Result<Connected, ConnectionError> {
-    let opener = Opener::new(context, peer, codec, url, &mut 0).await?;
-    let mut client = opener.dial().await?;
-    match opener.ask_for_offer(&mut client).await? {
-        Some(true) => opener.upgrade(client).await,
-        _ => Err(ConnectionError::Unsupported(codec.kind())),
-    }
-}
-
 /// After this many consecutive probes with a status of 500 or higher, the reader also tries an uncompressed stream.
 const FAILED_PROBES_MAX: u32 = 3;
 
-/// The steps that open a stream.
-struct Opener<'a, M> {
+/// Opens one stream from `peer` at `url`.
+pub(super) struct Opener<'a, M> {
     context: &'a TaskContext<M>,
     peer: &'a Peer,
     codec: StreamCodec,
@@ -114,47 +52,89 @@ struct Opener<'a, M> {
 }
 
 impl<'a, M: 'static> Opener<'a, M> {
-    /// Finds out whether to ask for compression. The peer may be etcd, which must get only requests that it knows.
-    ///
-    /// The probe has a connection of its own, because a proxy may close it, and `inspect` expects one response in a recording.
-    async fn new(
+    pub(super) fn new(
         context: &'a TaskContext<M>,
         peer: &'a Peer,
         codec: StreamCodec,
         url: &'a PeerUrl,
-        failed_probes: &mut u32,
-    ) -> Result<Self, ConnectionError> {
-        let identity = &context.identity;
-        let mut opener = Self { context, peer, codec, url, compresses: identity.compresses };
+    ) -> Self {
+        Self { context, peer, codec, url, compresses: false }
+    }
+
+    /// Opens the stream, or the older one of etcd 2 if the peer has no other.
+    pub(super) async fn connect(
+        mut self,
+        upgrade: &mut Upgrade,
+    ) -> Result<Connected, ConnectionError> {
+        let error = match self.request(upgrade).await {
+            Err(error) => error,
+            connected => return connected,
+        };
+        self.codec = self.peer.etcd_2_term.fallback(&error, &self.context.identity).ok_or(error)?;
+        self.request(upgrade).await
+    }
+
+    /// Asks for a duplex stream, and for no other one if that fails.
+    pub(super) async fn connect_duplex(mut self) -> Result<Connected, ConnectionError> {
+        self.choose_compression(&mut 0).await?;
+        let mut client = self.dial().await?;
+        match self.ask_for_offer(&mut client).await? {
+            Some(true) => self.upgrade(client).await,
+            _ => Err(ConnectionError::Unsupported(self.codec.kind())),
+        }
+    }
+
+    async fn request(&mut self, upgrade: &mut Upgrade) -> Result<Connected, ConnectionError> {
+        let Self { context, peer, codec, url, .. } = *self;
+        self.choose_compression(&mut upgrade.failed_probes).await?;
+        let mut client = self.dial().await?;
+        // A proxy that reads the requests removes the upgrade.
+        let mut may_upgrade = context.identity.wants_duplex(codec) && client.forwarder().is_none();
+        if may_upgrade && !upgrade.skips_dial() {
+            let offer = self.ask_for_offer(&mut client).await?;
+            may_upgrade = offer != Some(false);
+            if offer == Some(true) {
+                client = match self.upgrade(client).await {
+                    Err(error @ ConnectionError::DialTimeout(_)) => {
+                        upgrade.has_hung = true;
+                        return Err(error);
+                    }
+                    // A proxy may refuse an upgrade that it does not know, as Envoy does, or close the connection.
+                    Err(_) => self.dial().await?,
+                    opened => return opened,
+                };
+            }
+        }
+        let request = stream_request(&context.identity, codec, peer.id, url);
+        let head = client.get(&with_compression(request, self.compresses)).await?;
+        Ok(Connected { may_upgrade, ..self.finish(client, head, false).await? })
+    }
+
+    /// Finds out whether to ask for compression. The peer may be etcd, which must get only requests that it knows.
+    ///
+    /// The probe has a connection of its own, because a proxy may close it, and `inspect` expects one response in a recording.
+    async fn choose_compression(&mut self, failed_probes: &mut u32) -> Result<(), ConnectionError> {
+        let identity = &self.context.identity;
+        self.compresses = identity.compresses;
         if identity.compresses && identity.dialect.is_none() {
-            let mut client = opener.dial().await?;
+            let mut client = self.dial().await?;
             // The probe must carry this member's id. A peer that has lost its data learns from that id that its
             // old cluster still runs. The peer waits only briefly for such a request.
-            let head =
-                opener.get(&mut client, &named_probe_request(identity, peer.id, url)).await?;
-            let (text, _) = client.text(&head, context.config.timeouts.head).await;
+            let head = client.get(&named_probe_request(identity, self.peer.id, self.url)).await?;
+            let (text, _) = client.text(&head).await;
             *failed_probes = if head.status >= 500 { failed_probes.saturating_add(1) } else { 0 };
             // A status of 500 or higher may mean that the peer is still starting, so fail and retry.
             // If the status persists, a proxy may be forwarding only streams. Those streams then stay uncompressed.
             if (1..=FAILED_PROBES_MAX).contains(failed_probes) {
                 return Err(ConnectionError::status(head.status, &text));
             }
-            opener.compresses = identity.compresses_with(&head.headers);
+            self.compresses = identity.compresses_with(&head.headers);
         }
-        Ok(opener)
+        Ok(())
     }
 
     async fn dial(&self) -> Result<HttpClient, ConnectionError> {
-        HttpClient::dial(self.context, self.peer, self.url).await
-    }
-
-    async fn get(
-        &self,
-        client: &mut HttpClient,
-        request: &[u8],
-    ) -> Result<ResponseHead, ConnectionError> {
-        let config = &self.context.config;
-        client.get(request, &config.head, config.timeouts.head).await
+        self.context.dial(self.peer, self.url).await
     }
 
     /// Returns whether the peer offers duplex, or `None` if it cannot tell yet. `client` is ready for a request afterwards.
@@ -167,8 +147,8 @@ impl<'a, M: 'static> Opener<'a, M> {
         if self.context.identity.dialect.is_some() {
             return Ok(Some(true));
         }
-        let head = self.get(client, &probe_request(self.url)).await?;
-        if !client.text(&head, self.context.config.timeouts.head).await.1 || !head.keeps_alive() {
+        let head = client.get(&probe_request(self.url)).await?;
+        if !client.text(&head).await.1 || !head.keeps_alive() {
             *client = self.dial().await?;
         }
         Ok((head.status < 500).then(|| head.headers.get(DUPLEX).is_some()))
@@ -177,7 +157,7 @@ impl<'a, M: 'static> Opener<'a, M> {
     /// Asks for duplex. The peer may open a stream without it.
     async fn upgrade(&self, mut client: HttpClient) -> Result<Connected, ConnectionError> {
         let request = duplex_request(&self.context.identity, self.peer.id, self.url);
-        let mut head = self.get(&mut client, &with_compression(request, self.compresses)).await?;
+        let mut head = client.get(&with_compression(request, self.compresses)).await?;
         let is_duplex = head.status == 101 && names_duplex(&head.headers);
         if !is_duplex && head.status != 200 {
             return Err(ConnectionError::status(head.status, &[]));
@@ -197,7 +177,7 @@ impl<'a, M: 'static> Opener<'a, M> {
         let Self { context, peer, codec, .. } = *self;
         let text = match head.status {
             200 => Vec::new(),
-            _ => client.text(&head, context.config.timeouts.head).await.0,
+            _ => client.text(&head).await.0,
         };
         let checked = check_stream_response(&head, &text, &context.identity, codec);
         let is_other_member = matches!(checked, Err(ConnectionError::MemberMismatch));

@@ -25,7 +25,6 @@ use crate::transport::report::stats::StreamCounters;
 use crate::transport::{BoxSocket, ConnectionError, Event, StreamKind, TransportMessage};
 use crate::{GroupId, codec};
 use bytes::{BufMut, Bytes};
-use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};

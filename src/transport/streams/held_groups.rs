@@ -8,13 +8,13 @@
 use crate::GroupId;
 use crate::raftpb::{Dialect, EncodedMessage, RaftMessage};
 use crate::transport::MessageClass;
+use crate::transport::net::timer::Ticks;
 use crate::transport::report::message_class::ClassCounts;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 /// How many bytes one group may hold. Further messages of that group are dropped.
 ///
@@ -35,7 +35,7 @@ pub(super) struct HeldGroups {
     bytes: usize,
     /// The groups whose waker was called.
     woken: (mpsc::Sender<GroupId>, mpsc::Receiver<GroupId>),
-    ask_again: Interval,
+    ask_again: Ticks,
 }
 
 /// The waiting messages of one group, in the order in which they arrived.
@@ -63,8 +63,7 @@ impl Wake for GroupWaker {
 
 impl HeldGroups {
     pub(super) fn new() -> Self {
-        let mut ask_again = interval_at(Instant::now() + ASK_AGAIN, ASK_AGAIN);
-        ask_again.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let ask_again = Ticks::new(ASK_AGAIN);
         Self { groups: BTreeMap::new(), bytes: 0, woken: mpsc::channel(), ask_again }
     }
 
@@ -113,7 +112,7 @@ impl HeldGroups {
         poll_ready: impl Fn(GroupId, MessageClass, &mut Context<'_>) -> Poll<()>,
         deliver: impl Fn(GroupId, M),
     ) -> u32 {
-        while self.ask_again.poll_tick(cx).is_ready() {
+        while self.ask_again.poll(cx).is_ready() {
             self.groups.values().for_each(|held| held.waker.clone().wake());
         }
         let mut delivered = 0;

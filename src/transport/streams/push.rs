@@ -8,7 +8,6 @@
 
 use super::outgoing::Outgoing;
 use crate::transport::context::TaskContext;
-use crate::transport::net::client::HttpClient;
 use crate::transport::peer::Peer;
 use crate::transport::peer::contact::Claim;
 use crate::transport::protocol::identity::{Process, reads_short_frames};
@@ -58,11 +57,11 @@ async fn open<M: TransportMessage>(
     peer: &Peer,
     kind: StreamKind,
 ) -> Option<(BoxSocket, Outgoing)> {
-    let (url, config) = (peer.contact().url()?, &context.config);
+    let url = peer.contact().url()?;
     let opening = async {
-        let mut client = HttpClient::dial_for(Purpose::Upgrade, context, peer, &url).await.ok()?;
+        let mut client = context.dial_for(Purpose::Upgrade, peer, &url).await.ok()?;
         let request = push_request(&context.identity, kind, peer.id, &url);
-        let head = client.get(&request, &config.head, config.timeouts.head).await.ok()?;
+        let head = client.get(&request).await.ok()?;
         let process = Some(Process::of(&head.headers).filter(|_| head.status == 101)?);
         peer.contact().found(&url, process);
         let stream = Outgoing {

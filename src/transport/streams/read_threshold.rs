@@ -8,7 +8,6 @@
 
 use crate::transport::BoxSocket;
 use crate::transport::net::socket::set_read_threshold;
-use std::future::Future;
 use std::pin::Pin;
 use std::task::Context;
 use std::time::Duration;

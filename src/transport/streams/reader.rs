@@ -4,7 +4,7 @@
 //!
 //! Source: etcd 3.7.4, `rafthttp/stream.go:395-468` (`streamReader.run`).
 
-use super::connect::{Connected, connect, connect_duplex};
+use super::connect::{Connected, Opener};
 #[cfg(feature = "compression")]
 use super::decompression::DecompressingReader;
 use super::delivery::Delivery;
@@ -56,7 +56,7 @@ impl<M: TransportMessage> StreamReader<M> {
             };
             let connected = match &url {
                 Some(url) => {
-                    let connecting = connect(context, peer, codec, url, &mut upgrade);
+                    let connecting = Opener::new(context, peer, codec, url).connect(&mut upgrade);
                     peer.unless(is_outdated, connecting).await.and_then(|it| Ok((it?, url)))
                 }
                 None => Err(ConnectionError::NoUrl),
@@ -125,7 +125,7 @@ impl<M: TransportMessage> StreamReader<M> {
     ) {
         if stream.may_upgrade {
             let codec = stream.codec;
-            let open_duplex = || connect_duplex(&self.context, &self.peer, codec, at);
+            let open_duplex = || Opener::new(&self.context, &self.peer, codec, at).connect_duplex();
             match Box::pin(upgrade.retry_during(self.deliver(stream, at), open_duplex)).await {
                 Some(duplex) => stream = duplex,
                 None => return,

@@ -5,8 +5,7 @@
 //!
 //! The driver knows no transport. `mod.rs` starts the tasks, on this runtime or another one.
 
-use std::io;
-use std::thread;
+use std::{io, thread};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 

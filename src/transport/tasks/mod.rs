@@ -1,7 +1,7 @@
 //! Starts and ends the tasks of a transport. The earlier folders have their work.
 
 pub(crate) mod driver;
-mod resting;
+pub(crate) mod resting;
 #[cfg(feature = "tracing")]
 pub(crate) mod start_log;
 
@@ -11,13 +11,13 @@ use crate::transport::context::TaskContext;
 use crate::transport::dial::probe::Prober;
 use crate::transport::peer::Peer;
 use crate::transport::pipeline::writer::PipelineWriter;
-use crate::transport::send::PipelineLane;
+use crate::transport::send::{Close, PipelineLane};
 use crate::transport::streams::StreamReader;
 use crate::transport::streams::push::push_streams;
 use crate::transport::{BoxSocket, StreamKind, TransportError, TransportMessage, lock};
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::runtime::Handle;
@@ -81,11 +81,42 @@ impl<M> Tasks<M> {
 }
 
 impl<M: TransportMessage> Tasks<M> {
+    /// Starts a task that calls the embedder when it is dropped.
+    ///
+    /// If the runtime has ended, it drops the task at once. So the task is handed over only when the lock is free.
+    pub(crate) fn spawn_unlocked<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        task: impl FnOnce(Arc<TaskContext<M>>) -> F,
+    ) -> Result<(), TransportError> {
+        let (context, _) = self.running()?;
+        let (hand_over, handed_over) = oneshot::channel::<Box<F>>();
+        self.state().spawn(|_| async {
+            if let Ok(task) = handed_over.await {
+                Pin::from(task).await;
+            }
+        })?;
+        drop(hand_over.send(Box::new(task(context))));
+        Ok(())
+    }
+
+    /// Ends the tasks and streams of the members that `remove` returns.
+    ///
+    /// `remove` runs under the lock of the tasks, so that `add_peer` cannot come in between.
+    pub(crate) fn end_peers<P: IntoIterator<Item = Arc<Peer>>>(
+        &self,
+        remove: impl FnOnce() -> P,
+        close: Close,
+    ) {
+        let mut state = self.state();
+        let peers = Vec::from_iter(remove());
+        let dialers = peers.iter().filter_map(|peer| state.readers.remove(&peer.id));
+        dialers.flatten().for_each(|task| task.abort());
+        drop(state);
+        peers.iter().for_each(|peer| peer.close(close));
+    }
+
     /// Serves an accepted connection in a new task.
-    #[cfg_attr(
-        not(feature = "tls-no-provider"),
-        expect(unused_variables, reason = "only TLS needs them")
-    )]
+    #[cfg_attr(not(feature = "tls-no-provider"), expect(unused, reason = "only TLS needs them"))]
     pub(crate) fn serve(
         &self,
         socket: BoxSocket,
@@ -96,10 +127,6 @@ impl<M: TransportMessage> Tasks<M> {
         self.state().spawn(|context| {
             let is_peer = is_unix || from.is_some_and(|from| context.peers.have_address(from.ip()));
             let is_reader = from.is_some_and(|from| context.peers.have_reader_at(from.ip()));
-            #[cfg_attr(
-                not(feature = "tls-no-provider"),
-                expect(unused_mut, reason = "only TLS changes it")
-            )]
             let mut slot = context.slots.take(from, is_peer, is_reader);
             async move {
                 #[cfg(feature = "tls-no-provider")]

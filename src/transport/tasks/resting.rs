@@ -10,17 +10,37 @@
 //!
 //! Only raftwire's own dialects do this. etcd counts a member without streams as inactive.
 
-use super::{Phase, TaskState};
+use super::{Phase, TaskState, Tasks};
 use crate::transport::dial::arrival::is_awaited;
 use crate::transport::peer::Peer;
+use crate::transport::peer::peers::Peers;
+use crate::transport::send::Close;
 use crate::transport::{TransportError, TransportMessage};
-use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::time::sleep;
 
 /// A member with at most this many watched peers keeps their streams, as in a group of seven.
 ///
 /// That costs little. Each member then knows the status of all others, and an election needs no dial.
 const WATCHED_MAX: usize = 6;
+
+/// How often the transport looks for members to forget, and for idle peers.
+const CHECK_PERIOD: Duration = Duration::from_secs(5);
+
+/// The number of checks in a minute. A member counts as unused after that time.
+const CHECKS_PER_USE: u64 = 12;
+
+/// Forgets the learned remotes and unnamed peers whose time is over. Lets idle peers rest.
+pub(crate) async fn check_members<M: TransportMessage>(peers: Arc<Peers>, tasks: Weak<Tasks<M>>) {
+    for check in 1.. {
+        sleep(CHECK_PERIOD).await;
+        let Some(tasks) = tasks.upgrade() else { return };
+        tasks.end_peers(|| peers.expire(check % CHECKS_PER_USE == 0), Close::AtOnce);
+        tasks.state().rest_idle_peers();
+    }
+}
 
 impl<M: TransportMessage> TaskState<M> {
     /// Returns each peer, and whether it may rest.
@@ -53,7 +73,7 @@ impl<M: TransportMessage> TaskState<M> {
     }
 
     /// Takes the next step for each idle peer. The time between two calls is the period.
-    pub(crate) fn rest_idle_peers(&mut self) {
+    fn rest_idle_peers(&mut self) {
         for (peer, may_rest) in self.sleepers() {
             if !may_rest {
                 self.wake(&peer);

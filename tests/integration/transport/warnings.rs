@@ -1,6 +1,7 @@
 //! The log. A peer that is starting gets no warning, and each lasting cause gets one.
 
 use super::support::*;
+use raftwire::GroupId;
 use tracing::subscriber::{DefaultGuard, NoSubscriber, set_default};
 use tracing::{Dispatch, Level};
 
@@ -92,7 +93,7 @@ async fn warns_once_about_messages_to_a_member_that_was_never_added() {
     let to = |id| message(MessageType::HEARTBEAT, 1, id);
     for _ in 0..3 {
         assert_eq!(member.send_errors(&[to(2), to(3), to(4)]), [SendError::UnknownPeer; 3]);
-        transport.burst().send_all(MemberId(5), &[(raftwire::GroupId(0), to(5))]).unwrap_err();
+        transport.burst().send_all(MemberId(5), &[(GroupId(0), to(5))]).unwrap_err();
     }
     log.assert_count("never added", 2);
     log.assert_count("call set_peer or add_peer peer=4", 1);
@@ -105,7 +106,7 @@ async fn logs_that_probes_succeed_again_only_if_the_peer_is_back() {
         let log = Log::start(Level::INFO);
         let (network, one) = dialing(Endpoint::Refuses);
         sleep(ms(13_000)).await;
-        let two = Member::with(2, &network, |it| it.cluster = raftwire::ClusterId(cluster));
+        let two = Member::with(2, &network, |it| it.cluster = ClusterId(cluster));
         two.add_undialed_peer(1);
         network.set(&url("two"), Endpoint::Member(two.transport.clone()));
         sleep(ms(20_000)).await;
@@ -150,7 +151,7 @@ async fn each_fault_of_tls_gets_a_warning() {
                 ..20 => "unknown issuer".to_owned(),
                 seconds => format!("expired {seconds} seconds ago"),
             };
-            Box::pin(async { Err(std::io::Error::new(std::io::ErrorKind::InvalidData, text)) })
+            Box::pin(async { Err(std::io::Error::new(ErrorKind::InvalidData, text)) })
         }
     }
 
@@ -168,7 +169,7 @@ async fn each_cause_of_a_refused_message_gets_a_warning() {
     let member = Member::with_peer();
     // Repeats are logged only when their count is a power of two, which 6 is not.
     member.send_errors(&vec![snapshot(1, 1); 5]);
-    member.transport.send_in(raftwire::GroupId(1), MemberId(2), &snapshot(1, 1)).unwrap_err();
+    member.transport.send_in(GroupId(1), MemberId(2), &snapshot(1, 1)).unwrap_err();
     log.assert_count("use send_snapshot", 3);
     log.assert_count("has_groups", 1);
 }

@@ -151,7 +151,8 @@ fn time_of(reply: &str) -> Timestamp {
 }
 
 fn stream(kind: StreamKind, is_chunked: bool) -> Step {
-    Step::OpenStream { codec: kind.into(), to: MemberId(2), is_chunked, is_compressed: false }
+    let framing = if is_chunked { Chunked } else { UntilClose };
+    Step::OpenStream { codec: kind.into(), to: MemberId(2), framing, is_compressed: false }
 }
 
 #[test]
@@ -171,10 +172,10 @@ fn sends_the_same_bytes_as_etcd() {
                 assert_eq!(&reply[9..12], status.to_string(), "{name}");
                 assert_eq!(&reply[head..], text, "{name}");
             }
-            Step::OpenStream { codec, to, is_chunked, .. } => {
+            Step::OpenStream { codec, to, framing, .. } => {
                 let kind = codec.kind();
                 assert!(request.contains(&format!("/{kind}/{to}")), "{name}");
-                assert_eq!(is_chunked, !name.starts_with("http/1.0"), "{name}");
+                assert_eq!(framing == Chunked, !name.starts_with("http/1.0"), "{name}");
             }
             Step::Answered => assert!(name.starts_with("probing"), "{name}"),
             other => panic!("{name}: {other:?}"),
@@ -346,7 +347,7 @@ fn opens_streams_for_etcd_and_for_this_crate() {
             let to = MemberId(0x8211_f1d0_f64f_3269);
             assert_eq!(
                 step,
-                Step::OpenStream { codec: kind.into(), to, is_chunked: true, is_compressed: false }
+                Step::OpenStream { codec: kind.into(), to, framing: Chunked, is_compressed: false }
             );
         }
     }

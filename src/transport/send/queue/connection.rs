@@ -76,26 +76,22 @@ impl SendQueue {
 
     /// Ends the connection, because nothing arrives from the peer on any stream.
     pub(crate) fn end_silent(&self, timeout: Duration) {
-        let mut state = self.state();
-        state.silent_for = Some(timeout);
-        let writer = self.detach(&mut state);
-        drop(state);
-        wake(writer);
+        self.end_with(|state| state.silent_for = Some(timeout));
     }
 
     /// Ends the connection, because the peer has left the address from which it dialed.
     pub(crate) fn end_moved(&self) {
-        let mut state = self.state();
-        state.has_moved = true;
-        let writer = self.detach(&mut state);
-        drop(state);
-        wake(writer);
+        self.end_with(|state| state.has_moved = true);
     }
 
     /// Ends the connection, because it has had no messages for a while.
     pub(crate) fn end_idle(&self) {
+        self.end_with(|state| state.was_idle = true);
+    }
+
+    fn end_with(&self, record_reason: impl FnOnce(&mut QueueState)) {
         let mut state = self.state();
-        state.was_idle = true;
+        record_reason(&mut state);
         let writer = self.detach(&mut state);
         drop(state);
         wake(writer);
