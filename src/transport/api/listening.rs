@@ -33,7 +33,7 @@ impl<M: TransportMessage> Transport<M> {
     /// # Errors
     ///
     /// Fails if the transport is not running, or if TLS is needed and the settings have none. See also
-    /// [`serve`](Self::serve) and [`Cleartext`](crate::transport::Cleartext).
+    /// [`serve`](Self::serve) and [`Cleartext`].
     pub fn listen(&self, listener: Listener, needs_tls: bool) -> Result<(), TransportError> {
         if needs_tls && !self.config.has_tls() {
             return Err(TransportError::Config(

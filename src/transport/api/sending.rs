@@ -14,7 +14,7 @@ use std::fmt;
 impl<M: RaftMessage> Transport<M> {
     /// Queues `message` for the member in its `to` field.
     ///
-    /// This never blocks and never calls the [`MessageHandler`]. It allocates nothing once the queues have
+    /// This never blocks and never calls the [handler](crate::transport::MessageHandler). It allocates nothing once the queues have
     /// reached their usual size. The message is encoded at once and may be dropped afterwards. Payloads of
     /// 1 KiB and more may be kept by reference until they are written.
     ///
@@ -41,7 +41,7 @@ impl<M: RaftMessage> Transport<M> {
         self.send_in(GroupId(0), message.head().to, message)
     }
 
-    /// Queues a message of `group` for `peer`. Any group but 0 needs [`TransportConfig::has_groups`].
+    /// Queues a message of `group` for `peer`. Any group but 0 needs [`has_groups`](crate::transport::TransportConfig::has_groups).
     ///
     /// A group needs no registration, and costs the transport nothing while it has no queued message. Each group keeps
     /// its order and gets [a share of the queue](crate::transport::QueueLimits). With groups, `from` and `to` in the message may be

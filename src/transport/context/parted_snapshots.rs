@@ -26,7 +26,7 @@ pub(crate) struct PartedSnapshots(Mutex<BTreeMap<SnapshotKey, Arc<Parted>>>);
 
 pub(crate) struct Parted {
     pub(crate) input: tokio::sync::Mutex<ArrivedParts>,
-    /// Whether the sender knows [`BUSY`].
+    /// Whether the sender knows the status `BUSY`.
     pub(crate) waits: bool,
     /// Whether the end has arrived. Each request marks this as changed.
     pub(crate) has_ended: watch::Sender<bool>,

@@ -12,7 +12,7 @@ use tokio::io::AsyncRead;
 /// The database that [`send_snapshot`](crate::transport::Transport::send_snapshot) sends after the `MsgSnap`.
 ///
 /// Its reader may take any time. But a snapshot that is not sent
-/// [in parts](crate::transport::SnapshotLimits::sends_parts) may pause only for the peer's read timeout once it has begun.
+/// [in parts](crate::transport::SnapshotLimits) may pause only for the peer's read timeout once it has begun.
 pub struct SnapshotBody {
     pub(crate) source: Source,
     /// The exact length, if it is known.
@@ -66,7 +66,7 @@ impl SnapshotBody {
     /// Sends a file from its current position to its end.
     ///
     /// Over TCP the kernel copies it to the socket, unless the snapshot has a [rate](crate::transport::SnapshotLimits::bytes_per_second)
-    /// or is sent [in parts](crate::transport::SnapshotLimits::sends_parts).
+    /// or is sent [in parts](crate::transport::SnapshotLimits).
     ///
     /// If the time of its last change shows that the file was written meanwhile, the snapshot is lost and the peer discards it.
     /// If the kernel sends the file, this check misses a write while the last few MiB are in the socket.

@@ -1,6 +1,6 @@
 //! The members that this one knows, and those that are banned.
 //!
-//! `contact` has the states of a member. The embedder decides the membership, and `api` starts the tasks.
+//! `contact` has the states of a member. The embedder decides the membership, and `tasks` starts the tasks.
 
 use super::contact::{KindChange, MemberKind, Membership, Usage};
 use super::detection::OldPeerDetection;
