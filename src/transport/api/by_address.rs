@@ -1,12 +1,11 @@
-//! A call by a node that has no id yet.
+//! A call by a member that has no id yet.
 //!
-//! Calls between members are in `caller.rs`.
+//! Calls between members are in `calls.rs`.
 
 use crate::MemberId;
 use crate::raftpb::Message;
-use crate::transport::net::client::HttpClient;
 use crate::transport::peer::Peer;
-use crate::transport::peer::contact::circumstances;
+use crate::transport::peer::contact::dial_details;
 use crate::transport::report::call_error::{CallError, CallErrorKind, Texts};
 use crate::transport::{
     ConnectionError, PeerUrl, Purpose, Transport, TransportConfig, TransportError,
@@ -18,7 +17,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::{self, Instant};
 
-/// Makes one [call](Transport::call) to whichever member listens at `url`. A node that joins can ask for its id this way.
+/// Makes one [call](Transport::call) to whichever member listens at `url`. A member that joins can ask for its id this way.
 ///
 /// `config` has the settings of the cluster, such as its id, TLS and secret. Its `id` and `urls` are ignored, and the handler
 /// sees a random id as the caller. Each such call opens two connections.
@@ -55,8 +54,8 @@ pub async fn call_address(
                 _ => None,
             };
             let dialed = if config.names.are_own() { urls } else { &[] };
-            let circumstances = circumstances(dialed, difference.as_deref());
-            let texts = Box::new(Texts { peer: "0".to_owned(), circumstances });
+            let dial_details = dial_details(dialed, difference.as_deref());
+            let texts = Box::new(Texts { peer: "0".to_owned(), dial_details });
             Err(CallError {
                 peer: MemberId(0),
                 kind,
@@ -79,7 +78,7 @@ async fn reach(
     let transport = Transport::new(config).map_err(failed)?;
     transport.start(Arc::new(|_, _: Message| {}), &Handle::current()).map_err(failed)?;
     let (context, _) = transport.tasks.running().map_err(failed)?;
-    let mut client = HttpClient::connect(Purpose::Upgrade, &context, unknown, url).await?;
+    let mut client = context.connect(Purpose::Upgrade, unknown, url).await?;
     let member = client.greet(&context, url, None).await?.member;
     let member = member.ok_or(CallErrorKind::Unsupported)?;
     transport.add_remote(member, urls).map_err(failed)?;

@@ -2,30 +2,18 @@
 //!
 //! `peer/contact` has the states that they change.
 
-use super::tasks::{Phase, TaskState, Tasks};
 use crate::MemberId;
-use crate::transport::peer::Peer;
-use crate::transport::peer::contact::{Membership, Naming, Standing};
-use crate::transport::peer::peers::Peers;
+use crate::transport::peer::contact::{KindChange, MemberKind};
 use crate::transport::send::Close;
+use crate::transport::tasks::Phase;
 use crate::transport::{PeerUrl, Transport, TransportError, TransportMessage};
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard, Weak};
-use std::time::Duration;
-use tokio::time::sleep;
-
-/// How often the transport looks for members to forget, and for idle peers.
-const CHECK_PERIOD: Duration = Duration::from_secs(5);
-
-/// The number of checks in a minute. A member counts as unused after that time.
-const CHECKS_PER_USE: u64 = 12;
 
 impl<M: TransportMessage> Transport<M> {
     /// Adds a peer: the transport dials it and accepts its streams.
     ///
     /// If the transport runs and `urls` is not empty, [`send`](Self::send) accepts messages for a new peer at once.
     ///
-    /// With groups or raft-rs's dialect, a transport with more than six peers connects only to those that it sends to.
+    /// With groups or a dialect that etcd cannot read, a transport with more than six peers connects only to those that it sends to.
     /// The others *rest*: they cost no task and no socket, and their [`status`](Self::status) is unknown. A message wakes a peer.
     /// The peer rests again after 5 to 10 s without one.
     ///
@@ -36,11 +24,11 @@ impl<M: TransportMessage> Transport<M> {
     ///
     /// Fails if `peer` is this member or 0, if a URL is [refused](crate::transport::Cleartext), or if the transport was stopped.
     pub fn add_peer(&self, peer: MemberId, urls: &[PeerUrl]) -> Result<(), TransportError> {
-        self.add(peer, Naming::Peer, urls)
+        self.add(peer, KindChange::Peer, urls)
     }
 
     /// Adds a remote: a member that is not a peer yet. The transport dials no streams from it, and sends it
-    /// messages as requests of their own. With groups or raft-rs's dialect, the remote may open streams to receive them.
+    /// messages as requests of their own. With groups or a dialect that etcd cannot read, the remote may open streams to receive them.
     ///
     /// Use this while this member joins a cluster, for the members that it has not learned of from its log. A
     /// remote becomes a peer with [`add_peer`](Self::add_peer), and ends with
@@ -53,7 +41,7 @@ impl<M: TransportMessage> Transport<M> {
     ///
     /// Fails if `remote` is this member or 0, if a URL is [refused](crate::transport::Cleartext), or if the transport was stopped.
     pub fn add_remote(&self, remote: MemberId, urls: &[PeerUrl]) -> Result<(), TransportError> {
-        self.add(remote, Naming::Remote, urls)
+        self.add(remote, KindChange::Remote, urls)
     }
 
     /// Makes a peer of a member that the transport knows only from its requests, with the addresses in them.
@@ -65,18 +53,23 @@ impl<M: TransportMessage> Transport<M> {
     ///
     /// Fails if there is no such peer or remote, or if the transport was stopped.
     pub fn adopt_remote(&self, remote: MemberId) -> Result<(), TransportError> {
-        let standing = self.peers.standing(remote).ok_or(TransportError::UnknownPeer)?;
-        if standing.is_peer() {
+        let kind = self.peers.kind(remote).ok_or(TransportError::UnknownPeer)?;
+        if kind.is_peer() {
             return Ok(());
         }
         let urls = self.peers.receiver(remote).ok_or(TransportError::UnknownPeer)?.contact().urls();
-        if urls.is_empty() && standing == Standing::Learned {
+        if urls.is_empty() && kind == MemberKind::Learned {
             return Err(TransportError::UnknownPeer);
         }
-        self.add(remote, Naming::Adopted, &urls)
+        self.add(remote, KindChange::Adopted, &urls)
     }
 
-    fn add(&self, id: MemberId, naming: Naming, urls: &[PeerUrl]) -> Result<(), TransportError> {
+    fn add(
+        &self,
+        id: MemberId,
+        change: KindChange,
+        urls: &[PeerUrl],
+    ) -> Result<(), TransportError> {
         self.config.check_urls(id, urls)?;
         if id == self.config.id || id.0 == 0 {
             return Err(TransportError::InvalidPeer);
@@ -87,7 +80,7 @@ impl<M: TransportMessage> Transport<M> {
             Phase::Started { .. } => true,
             Phase::Stopped => return Err(TransportError::Stopped),
         };
-        match self.peers.add(id, naming, urls, &self.config) {
+        match self.peers.add(id, change, urls, &self.config) {
             _ if !is_started => Ok(()),
             (_, true) => state.start_peers(),
             (peer, false) if peer.is_resting() => Ok(()),
@@ -105,7 +98,7 @@ impl<M: TransportMessage> Transport<M> {
     /// Fails if there is no such peer, or if a URL is [refused](crate::transport::Cleartext).
     pub fn update_peer(&self, peer: MemberId, urls: &[PeerUrl]) -> Result<(), TransportError> {
         self.config.check_urls(peer, urls)?;
-        self.peers.rename_peer(peer).ok_or(TransportError::UnknownPeer)?.contact().set_urls(urls);
+        self.peers.confirm_peer(peer).ok_or(TransportError::UnknownPeer)?.contact().set_urls(urls);
         Ok(())
     }
 
@@ -120,7 +113,7 @@ impl<M: TransportMessage> Transport<M> {
     /// As [`add_peer`](Self::add_peer).
     pub fn set_peer(&self, peer: MemberId, urls: &[PeerUrl]) -> Result<(), TransportError> {
         self.config.check_urls(peer, urls)?;
-        let Some(known) = self.peers.rename_peer(peer) else { return self.add_peer(peer, urls) };
+        let Some(known) = self.peers.confirm_peer(peer) else { return self.add_peer(peer, urls) };
         known.contact().move_to(urls);
         Ok(())
     }
@@ -143,8 +136,7 @@ impl<M: TransportMessage> Transport<M> {
     /// Use this if the member may be added again. Until then the transport treats it like any member that it does not know.
     /// The messages that are queued for it are still sent, so it can learn of its removal.
     pub fn forget_peer(&self, member: MemberId) {
-        let state = self.tasks.state();
-        end(state, self.peers.remove(member, false), Close::WhenWritten);
+        self.tasks.end_peers(|| self.peers.remove(member, false), Close::WhenWritten);
     }
 
     /// Ends all streams with `member`, and bans it, because it was removed from the cluster for good.
@@ -152,8 +144,7 @@ impl<M: TransportMessage> Transport<M> {
     /// When the member dials again, it receives `410 Gone` and so learns that it was removed. `member` need not
     /// be a peer: after a restart, call this for all members that were removed earlier.
     pub fn remove_peer(&self, member: MemberId) {
-        let state = self.tasks.state();
-        end(state, self.peers.remove(member, true), Close::AtOnce);
+        self.tasks.end_peers(|| self.peers.remove(member, true), Close::AtOnce);
     }
 
     /// Ends all streams with all peers and remotes, and forgets them.
@@ -161,61 +152,6 @@ impl<M: TransportMessage> Transport<M> {
     /// Use this before you add the members of a snapshot. The members do not count as removed from the cluster:
     /// in etcd's dialects they get `404 Not Found` until you add them again.
     pub fn remove_all_peers(&self) {
-        let state = self.tasks.state();
-        end(state, self.peers.remove_all(), Close::AtOnce);
-    }
-
-    /// Says whether a membership names `member`. If none does, the transport forgets it once it is silent or unused.
-    ///
-    /// It does not do so at once, because a leader that removes itself needs answers until that change is committed.
-    #[doc(hidden)]
-    pub fn set_named(&self, member: MemberId, is_named: bool) {
-        match is_named {
-            true => drop(self.peers.rename_peer(member)),
-            false => self.peers.rename(member, Naming::Released),
-        }
-    }
-
-    /// Sets whether the streams with `member` stay open while it gets no messages.
-    ///
-    /// With more than six such peers, the transport closes idle streams anyway.
-    #[doc(hidden)]
-    pub fn set_watched(&self, member: MemberId, is_watched: bool) {
-        if let Some(peer) = self.peers.receiver(member) {
-            peer.rest.is_unwatched.store(!is_watched, Ordering::SeqCst);
-        }
-    }
-
-    /// Returns whether `member` is banned by [`remove_peer`](Self::remove_peer).
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_banned(&self, member: MemberId) -> bool {
-        self.peers.membership(member) == Membership::Removed
-    }
-}
-
-/// Ends the tasks and streams of members that are no longer known.
-///
-/// The caller has removed them under the same lock, so that `add_peer` cannot come in between.
-fn end<M>(
-    mut state: MutexGuard<'_, TaskState<M>>,
-    peers: impl IntoIterator<Item = Arc<Peer>>,
-    close: Close,
-) {
-    let peers = Vec::from_iter(peers);
-    let dialers = peers.iter().filter_map(|peer| state.readers.remove(&peer.id));
-    dialers.flatten().for_each(|task| task.abort());
-    drop(state);
-    peers.iter().for_each(|peer| peer.close(close));
-}
-
-/// Forgets the learned remotes and unnamed peers whose time is over. Lets idle peers rest.
-pub(super) async fn check_members<M: TransportMessage>(peers: Arc<Peers>, tasks: Weak<Tasks<M>>) {
-    for check in 1.. {
-        sleep(CHECK_PERIOD).await;
-        let Some(tasks) = tasks.upgrade() else { return };
-        let state = tasks.state();
-        end(state, peers.expire(check % CHECKS_PER_USE == 0), Close::AtOnce);
-        tasks.state().rest_idle_peers();
+        self.tasks.end_peers(|| self.peers.remove_all(), Close::AtOnce);
     }
 }

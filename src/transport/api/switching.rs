@@ -23,7 +23,7 @@ impl<M> Transport<M> {
     /// | raftwire, or a refused secret, certificate or cluster id | `Some(false)` |
     /// | another server, or one without TLS that stays silent or keeps closing connections | `Some(true)` |
     /// | a silent server, within 30 s after the peer's streams have fallen silent | `Some(false)`, because the peer is probably frozen |
-    /// | a closed port, and this transport has [a port of its own](Self::serve) | `Some(true)`, because an old node lacks that port |
+    /// | a closed port, and this transport has [a port of its own](Self::serve) | `Some(true)`, because an old member lacks that port |
     /// | any other failure | the same as before, and at first `Some(false)` |
     ///
     /// Returns `None` if the member is unknown, or until there is a first result. The transport keeps dialing a peer, but it dials a
@@ -31,28 +31,5 @@ impl<M> Transport<M> {
     #[must_use]
     pub fn is_old_peer(&self, peer: MemberId) -> Option<bool> {
         self.peers.receiver(peer).filter(|_| self.peers.detection.is_on())?.contact().is_old()
-    }
-
-    /// Like [`is_old_peer`](Self::is_old_peer), but also returns true while the first lookup of the peer's name is slow.
-    ///
-    /// The old network does its own lookup. Raft would time out if the two lookups ran one after the other.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_presumed_old(&self, peer: MemberId) -> Option<bool> {
-        let peer = self.peers.receiver(peer).filter(|_| self.peers.detection.is_on())?;
-        // During a cut, the adapter must give its messages to this transport, which drops them.
-        if peer.is_cut() { Some(false) } else { peer.contact().is_presumed_old() }
-    }
-
-    /// Waits until [`is_presumed_old`](Self::is_presumed_old) differs from `known`, and returns the new value.
-    #[doc(hidden)]
-    pub async fn presumption_changed(&self, peer: MemberId, known: Option<bool>) -> Option<bool> {
-        loop {
-            let changed = self.peers.detection.changed.notified();
-            match self.is_presumed_old(peer) {
-                now if now == known => changed.await,
-                now => return now,
-            }
-        }
     }
 }

@@ -1,6 +1,6 @@
 //! The embedder's handlers for calls, by name.
 //!
-//! `connections/callee.rs` runs them. Raft's messages go to `handler/message_handler.rs` instead.
+//! `call_tasks/callee.rs` runs them. Raft's messages go to `handler/message_handler.rs` instead.
 
 use super::frame::Status;
 use super::replies::Replies;
@@ -10,7 +10,7 @@ use crate::{GroupId, MemberId};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -39,30 +39,30 @@ type Answering = Pin<Box<dyn Future<Output = Result<Bytes, Box<dyn Error + Send 
 pub(crate) type TaskHandler = Arc<dyn Fn(Call) -> Answering + Send + Sync>;
 
 #[derive(Clone)]
-pub(crate) enum Handler {
+pub(crate) enum CallHandler {
     Task(TaskHandler),
     /// Runs in the task of the connection, and answers through the [`Call`].
     Ordered(Arc<dyn Fn(Call) + Send + Sync>),
 }
 
 /// The handlers of a transport. `None` once it has stopped.
-pub(crate) struct Handlers(RwLock<Option<BTreeMap<Box<str>, Handler>>>);
+pub(crate) struct CallHandlers(RwLock<Option<BTreeMap<Box<str>, CallHandler>>>);
 
-impl Default for Handlers {
+impl Default for CallHandlers {
     fn default() -> Self {
         Self(RwLock::new(Some(BTreeMap::new())))
     }
 }
 
-impl Handlers {
-    pub(crate) fn set(&self, name: &str, handler: &Handler) {
+impl CallHandlers {
+    pub(crate) fn set(&self, name: &str, handler: &CallHandler) {
         let mut handlers = self.0.write().unwrap_or_else(PoisonError::into_inner);
         let replaced = handlers.as_mut().and_then(|all| all.insert(name.into(), handler.clone()));
         // Dropping a handler runs the embedder's code, which may use the transport.
         drop((handlers, replaced));
     }
 
-    pub(crate) fn find(&self, name: &str) -> Option<Handler> {
+    pub(crate) fn find(&self, name: &str) -> Option<CallHandler> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).as_ref()?.get(name).cloned()
     }
 

@@ -1,24 +1,24 @@
 //! The calls on one connection to a peer. The callers share them with the task of the connection.
 //!
-//! `api/caller.rs` has that task and its socket.
+//! `call_tasks/caller.rs` has that task and its socket.
 //!
 //! The *ordered* calls of a group arrive in the order in which they began. They wait in a [`Sequence`] for the connection, for
 //! room, and for the last piece of an earlier one. They have no future, so a [`Sink`] takes their results.
 
-use super::frame::{Head, KNOWS_SPARE, Status, class_of};
+use super::frame::{FrameHead, KNOWS_SPARE, Status, class_of};
 use super::handlers::outcome;
-use super::inbox::{NoFrame, Received, detach};
+use super::inbox::{Arrived, NoFrame, detach};
 use super::outbox::{BATCH_BYTES, Outbox};
 use super::room::Windows;
 use crate::GroupId;
-use crate::transport::CallErrorKind;
 use crate::transport::ConnectionError::{Cut, Moved, Replaced};
+use crate::transport::{CallErrorKind, lock};
 use bytes::Bytes;
 use rustc_hash::FxHashMap;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::mem::take;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::task::Waker;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
@@ -33,20 +33,20 @@ pub(crate) const ORDERED: u64 = 1 << 63;
 /// Takes the token and the result of an ordered call. An error comes with whether the handler may have run.
 pub(crate) type Sink = Arc<dyn Fn(u64, Result<Bytes, (CallErrorKind, bool)>) + Send + Sync>;
 
-pub(crate) struct Link {
+pub(crate) struct CallLink {
     /// The limit of both members, and the callee's room. Set once the connection is open.
     opened: OnceLock<(usize, Windows)>,
     /// Has no permits. It is closed once the connection has opened or failed.
     dialing: Semaphore,
     /// Why and when the connection ended.
     ended: OnceLock<(CallErrorKind, Instant)>,
-    state: Mutex<State>,
+    state: Mutex<LinkState>,
 }
 
 #[derive(Default)]
-struct State {
+struct LinkState {
     outbox: Outbox<()>,
-    calls: FxHashMap<u64, Open>,
+    calls: FxHashMap<u64, OpenCall>,
     sequences: BTreeMap<GroupId, Sequence>,
     last_id: u64,
     /// The name of the last ordered call, which the next one usually has too.
@@ -63,7 +63,7 @@ struct State {
 }
 
 /// A call that is queued, or that the callee has not ended. A canceled call keeps its room until then.
-struct Open {
+struct OpenCall {
     caller: Caller,
     class: usize,
     /// The last piece of the request was encoded, so the handler may run.
@@ -86,7 +86,7 @@ pub(crate) struct Ordered {
 /// The ordered calls of a group that are not sent.
 #[derive(Default)]
 struct Sequence {
-    waiting: VecDeque<(u64, Head, Bytes, Ordered)>,
+    waiting: VecDeque<(u64, FrameHead, Bytes, Ordered)>,
     /// How many of the calls are in the outbox.
     ///
     /// The outbox keeps the order only of requests up to 16 KiB. So a longer request must be the only call there.
@@ -94,20 +94,16 @@ struct Sequence {
     is_long: bool,
 }
 
-impl Link {
+impl CallLink {
     pub(crate) fn new() -> Self {
         let (opened, ended) = (OnceLock::new(), OnceLock::new());
         Self { opened, dialing: Semaphore::new(0), ended, state: Mutex::default() }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Makes a call. `may_have_run` is set when this future ends or is dropped.
     pub(crate) async fn call(
         &self,
-        head: Head,
+        head: FrameHead,
         request: Bytes,
         may_have_run: &mut bool,
     ) -> Result<Bytes, CallErrorKind> {
@@ -127,19 +123,19 @@ impl Link {
 
     fn queue(
         &self,
-        head: Head,
+        head: FrameHead,
         request: Bytes,
         room: OwnedSemaphorePermit,
     ) -> Option<(u64, oneshot::Receiver<(Status, Bytes)>)> {
         let (answer, answered) = oneshot::channel();
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if self.ended.get().is_some() {
             return None;
         }
         state.last_id += 1;
         let id = state.last_id;
         let (caller, class) = (Caller::Future(answer), class_of(request.len()));
-        state.calls.insert(id, Open { caller, class, is_sent: false, _room: room });
+        state.calls.insert(id, OpenCall { caller, class, is_sent: false, _room: room });
         state.outbox.push(id, head, request, ());
         wake_writer(state);
         Some((id, answered))
@@ -153,14 +149,14 @@ impl Link {
         request: Bytes,
         caller: Ordered,
     ) -> Result<(), CallErrorKind> {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if let Some((why, _)) = self.ended.get() {
             return Err(why.clone());
         }
         if *state.name != *name {
             state.name = name.into();
         }
-        let head = Head::Request { group: caller.group, name: state.name.clone() };
+        let head = FrameHead::Request { group: caller.group, name: state.name.clone() };
         let sequence = state.sequences.entry(caller.group).or_default();
         sequence.waiting.push_back((id, head, request, caller));
         // A runtime with several threads runs a woken task next. Under load, each call would get a write of its own.
@@ -170,14 +166,14 @@ impl Link {
     }
 
     pub(crate) fn has_unsent(&self, group: GroupId) -> bool {
-        self.state().sequences.get(&group).is_some_and(|it| !it.is_empty())
+        lock(&self.state).sequences.get(&group).is_some_and(|it| !it.is_empty())
     }
 
     /// Withdraws an ordered call unless it is sent. Returns whether it has done so. `cancels` also ends a call that is sent.
     pub(crate) fn withdraw(&self, id: u64, caller: &Ordered, cancels: bool) -> bool {
         let is_same =
             |it: &Ordered| it.token == caller.token && Arc::ptr_eq(&it.sink, &caller.sink);
-        let mut guard = self.state();
+        let mut guard = lock(&self.state);
         let state = &mut *guard;
         let mut sequence = state.sequences.get_mut(&caller.group);
         let is_withdrawn = if let Some(Sequence { waiting, .. }) = &mut sequence
@@ -202,7 +198,7 @@ impl Link {
     }
 
     pub(crate) fn should_yield(&self) -> bool {
-        take(&mut self.state().should_yield)
+        take(&mut lock(&self.state).should_yield)
     }
 
     /// Lets the calls begin.
@@ -213,14 +209,14 @@ impl Link {
     }
 
     pub(crate) fn heard(&self) {
-        self.state().heard = Some(Instant::now());
+        lock(&self.state).heard = Some(Instant::now());
     }
 
     /// Returns whether to use this link for a new call. It retires once the callee has been silent for `silence_max`.
     ///
     /// A call that is written to a broken connection may have run, so its caller cannot repeat it.
     pub(crate) fn takes_calls(&self, silence_max: Duration) -> bool {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         state.is_retired |= state.heard.is_some_and(|heard| heard.elapsed() > silence_max);
         !state.is_retired && self.ended.get().is_none()
     }
@@ -231,12 +227,12 @@ impl Link {
 
     /// Whether the link is being dialed, or has an open call.
     pub(crate) fn is_busy(&self) -> bool {
-        self.is_dialing() || !self.state().is_idle()
+        self.is_dialing() || !lock(&self.state).is_idle()
     }
 
     /// Returns whether the link has retired and has no open call. It then ends, under the same lock that a new call needs.
     pub(crate) fn end_if_retired(&self) -> bool {
-        let state = self.state();
+        let state = lock(&self.state);
         let is_done = state.is_retired && state.is_idle();
         if is_done {
             self.ended.get_or_init(|| (Replaced.into(), Instant::now()));
@@ -247,7 +243,7 @@ impl Link {
     /// Encodes the next batch. If there is none, the next call wakes `writer`.
     pub(crate) fn encode(&self, out: &mut Vec<u8>, writer: &Waker) {
         let Some((bytes_max, windows)) = self.opened.get() else { return };
-        let (mut guard, mut refused) = (self.state(), Vec::new());
+        let (mut guard, mut refused) = (lock(&self.state), Vec::new());
         let state = &mut *guard;
         loop {
             let before = out.len();
@@ -277,25 +273,27 @@ impl Link {
 
     /// Lets the callee send further answers beside a long one.
     pub(crate) fn offer_spare_lanes(&self) {
-        self.state().offer_spare_lanes();
+        lock(&self.state).offer_spare_lanes();
     }
 
     /// Ends the call that a frame of the callee answers.
-    pub(crate) fn receive(&self, received: Received<()>) -> Result<(), NoFrame> {
+    pub(crate) fn receive(&self, received: Arrived<()>) -> Result<(), NoFrame> {
         let (id, answer) = match received {
-            Received::Nothing => return Ok(()),
-            Received::Whole { id, head: Head::Answer(status), body: Some((body, ())) } => {
+            Arrived::Nothing => return Ok(()),
+            Arrived::Whole { id, head: FrameHead::Answer(status), body: Some((body, ())) } => {
                 (id, Some((status, body)))
             }
-            Received::Whole { .. } => return Err(NoFrame::Invalid("the callee sent a request")),
-            Received::Cancel { id, .. } => (id, None),
+            Arrived::Whole { .. } => {
+                return Err(NoFrame::Invalid("the callee sent a request"));
+            }
+            Arrived::Cancel { id, .. } => (id, None),
         };
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if id == KNOWS_SPARE && answer.is_none() && state.has_offered_spare_lanes {
             state.outbox.has_spare_lanes = true;
             return Ok(());
         }
-        let is_expected = |call: &Open| match answer {
+        let is_expected = |call: &OpenCall| match answer {
             Some(_) => call.is_sent,
             None => matches!(call.caller, Caller::Gone),
         };
@@ -323,7 +321,7 @@ impl Link {
         self.dialing.close();
         self.opened.get().inspect(|(_, windows)| windows.close());
         // The outbox stays, because it tells each caller whether its request has left.
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let (calls, sequences) = (take(&mut state.calls), take(&mut state.sequences));
         drop(state);
         let queued = calls.into_values().filter_map(|call| match call.caller {
@@ -345,13 +343,13 @@ impl Link {
     }
 }
 
-impl fmt::Debug for Link {
+impl fmt::Debug for CallLink {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Link").field("ended", &self.ended).finish_non_exhaustive()
+        f.debug_struct("CallLink").field("ended", &self.ended).finish_non_exhaustive()
     }
 }
 
-impl State {
+impl LinkState {
     fn is_idle(&self) -> bool {
         self.calls.is_empty() && self.sequences.values().all(Sequence::is_empty)
     }
@@ -375,7 +373,7 @@ impl State {
                 let Some(Some(room)) = room else { break };
                 let Some((id, head, request, caller)) = sequence.waiting.pop_front() else { break };
                 let caller = Caller::Ordered(caller);
-                self.calls.insert(id, Open { caller, class, is_sent: false, _room: room });
+                self.calls.insert(id, OpenCall { caller, class, is_sent: false, _room: room });
                 self.outbox.push(id, head, request, ());
                 (sequence.queued, sequence.is_long) = (sequence.queued + 1, class > 0);
             }
@@ -421,7 +419,7 @@ pub(crate) fn check_length(request: &Bytes, bytes_max: usize) -> Result<(), Call
     }
 }
 
-fn wake_writer(mut state: MutexGuard<'_, State>) {
+fn wake_writer(mut state: MutexGuard<'_, LinkState>) {
     let writer = state.writer.take();
     drop(state);
     writer.into_iter().for_each(Waker::wake);
@@ -429,7 +427,7 @@ fn wake_writer(mut state: MutexGuard<'_, State>) {
 
 /// A caller that waits for its answer. Dropping this cancels the call.
 struct Waiting<'a> {
-    link: &'a Link,
+    link: &'a CallLink,
     id: u64,
     class: usize,
     may_have_run: &'a mut bool,
@@ -441,7 +439,7 @@ impl Drop for Waiting<'_> {
         if self.is_answered {
             return;
         }
-        let mut state = self.link.state();
+        let mut state = lock(&self.link.state);
         *self.may_have_run = state.cancel(self.id, self.class);
         wake_writer(state);
     }

@@ -1,22 +1,20 @@
 //! Reads the database that follows a received `MsgSnap`.
 //!
-//! `connections/accept/snapshot_request.rs` reads the message before it, and answers the request.
+//! `snapshots/receive.rs` reads the message before it, and answers the request.
 
 use crate::GroupId;
 use crate::http::{Body, BodyError, BodyErrorKind};
-use crate::transport::net::body::{BYTES_PER_TIMEOUT_MIN, BodyReader, BodyTimeout};
+use crate::transport::net::body::{BYTES_PER_TIMEOUT_MIN, BodyTimeout, SocketBody};
+use crate::transport::net::first::{First, first};
 use crate::transport::net::socket::set_read_threshold;
 use crate::transport::report::snapshot_counters::SnapshotCounters;
 use crate::transport::{BoxSocket, ConnectionError};
 use bytes::{Buf, BytesMut};
 use std::fmt;
 use std::fs::{self, File};
-use std::future::{Future, poll_fn};
 use std::io::{self, BufRead, Read, Write};
 use std::path::{Path, PathBuf};
-use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::Poll;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -110,7 +108,7 @@ impl SnapshotReader {
     /// Receives the rest of the database into memory, so that no read has to wait.
     pub(crate) async fn receive_all(&mut self, bytes_max: u64) -> io::Result<()> {
         let Self { socket, unparsed, body, timeout, piece, .. } = self;
-        let mut body = BodyReader { socket, unparsed, body, timeout };
+        let mut body = SocketBody { socket, unparsed, body, timeout };
         while piece.len() as u64 <= bytes_max {
             if piece.len() as u64 > self.bytes_left_max {
                 self.is_too_large = true;
@@ -159,15 +157,11 @@ impl BufRead for SnapshotReader {
                 self.unparsed.reserve(READ_BYTES);
             }
             let Self { socket, unparsed, body, timeout, canceled, .. } = self;
-            let mut body = BodyReader { socket, unparsed, body, timeout };
-            let next = runtime.block_on(async {
-                let mut next = pin!(body.next());
-                poll_fn(|cx| match Pin::new(&mut *canceled).poll(cx) {
-                    Poll::Ready(_) => Poll::Ready(Err(ConnectionError::Stopped)),
-                    Poll::Pending => next.as_mut().poll(cx),
-                })
-                .await
-            });
+            let mut body = SocketBody { socket, unparsed, body, timeout };
+            let next = match runtime.block_on(first(canceled, body.next())) {
+                First::Left(_) => Err(ConnectionError::Stopped),
+                First::Right(next) => next,
+            };
             self.piece = next.map_err(io_error)?.unwrap_or_default();
         }
         if self.piece.len() as u64 > self.bytes_left_max {

@@ -1,7 +1,7 @@
 //! Another member of the cluster, with its queues and counters.
 //!
 //! `contact` has all that this member believes about it, and `watch.rs` lets tasks wait for a change of that.
-//! `peers.rs` has the set of all peers. `ways.rs` chooses the connection for each message.
+//! `peers.rs` has the set of all peers. `routing.rs` chooses the connection for each message.
 //! The module `send` has the queues and their writers.
 
 mod backlog;
@@ -11,37 +11,33 @@ pub(crate) mod detection;
 pub(crate) mod outlet;
 pub(crate) mod peers;
 pub(crate) mod rest;
+mod routing;
 pub(crate) mod snapshot_places;
 mod status;
 pub(crate) mod watch;
-mod ways;
 
 use crate::MemberId;
 use crate::raftpb::Dialect;
 use crate::transport::calls::PeerCalls;
-use crate::transport::net::receipts::Receipts;
+use crate::transport::net::progress_reports::PeerProgress;
 use crate::transport::peer::changes::Changes;
 use crate::transport::peer::contact::Contact;
-use crate::transport::peer::detection::Detection;
+use crate::transport::peer::detection::OldPeerDetection;
 use crate::transport::peer::rest::Rest;
+use crate::transport::peer::routing::LastConnection;
 use crate::transport::peer::snapshot_places::SnapshotPlaces;
-use crate::transport::peer::ways::Route;
-use crate::transport::protocol::signature::Signature;
+use crate::transport::protocol::etcd_2::LeaderTerm;
+use crate::transport::protocol::reported_identity::ReportedIdentity;
 use crate::transport::report::drops::Drops;
 use crate::transport::report::measurements::Measurements;
 use crate::transport::report::snapshot_counters::SnapshotCounters;
 use crate::transport::report::stats::{PeerStats, StreamCounters};
 use crate::transport::send::deferral::PAUSE_AFTER_REQUEST;
 use crate::transport::send::{Close, PipelineLane, SendQueue};
-use crate::transport::settings::own_identity;
-use crate::transport::{PeerUrl, QueueLevel, StreamKind, TransportConfig};
+use crate::transport::{PeerUrl, QueueLevel, StreamKind, TransportConfig, lock};
 use std::ops::Add;
-#[cfg(feature = "etcd-2")]
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
-#[cfg(feature = "etcd-2")]
-use tokio::sync::Notify;
+use std::sync::{Arc, Mutex};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -52,7 +48,7 @@ pub(crate) struct Peer {
     contact: Mutex<Contact>,
     /// Announces when the contact changes, and when the peer is cut or closed.
     changes: Changes,
-    detection: Arc<Detection>,
+    detection: Arc<OldPeerDetection>,
     /// See [`TransportConfig::large_bytes`].
     large_bytes: usize,
     dialect: Dialect,
@@ -68,14 +64,10 @@ pub(crate) struct Peer {
     pub(crate) answers: SendQueue,
     /// In the order of [`PipelineLane::ALL`].
     pipeline: [SendQueue; 3],
-    routes: [Route; 4],
+    last_connections: [LastConnection; 4],
     pub(crate) pipeline_counters: StreamCounters,
-    pub(crate) receipts: Arc<Receipts>,
-    /// The highest term in which this member has answered the appends of the peer. 0 if there is none.
-    #[cfg(feature = "etcd-2")]
-    term: AtomicU64,
-    #[cfg(feature = "etcd-2")]
-    term_raised: Notify,
+    pub(crate) progress: Arc<PeerProgress>,
+    pub(crate) etcd_2_term: LeaderTerm,
     pub(crate) calls: PeerCalls,
     /// When the last proposal, read or call has come from the peer.
     last_request: Mutex<Option<Instant>>,
@@ -87,7 +79,7 @@ pub(crate) struct Peer {
     pub(crate) has_writers: AtomicBool,
     pub(crate) rest: Rest,
     /// What has last answered at the peer's address, for the text of a refusal.
-    pub(crate) signature: Arc<Mutex<Signature>>,
+    pub(crate) reported: Arc<Mutex<ReportedIdentity>>,
     /// Whether the messages to the peer are dropped, to simulate a broken network. Calls fail in both directions.
     is_cut: AtomicBool,
     /// Whether the messages from the peer are dropped too.
@@ -107,7 +99,7 @@ impl Peer {
         id: MemberId,
         urls: &[PeerUrl],
         config: &TransportConfig,
-        detection: Arc<Detection>,
+        detection: Arc<OldPeerDetection>,
     ) -> Self {
         let stream = |kind| {
             let has_bulk_lane = kind == StreamKind::Message;
@@ -124,20 +116,17 @@ impl Peer {
             // The heartbeats of many groups are too many to post.
             large_bytes: if config.has_groups { usize::MAX } else { config.large_bytes },
             dialect: config.codec.dialect,
-            has_dialect: own_identity::dialect(config).is_some(),
+            has_dialect: config.dialect_name().is_some(),
             has_groups: config.has_groups,
             is_duplex: config.is_duplex,
             snapshot_places: SnapshotPlaces::new(&config.snapshot_limits),
             streams: StreamKind::ALL.map(stream),
             answers: stream(StreamKind::Message).0.without_heartbeats(),
             pipeline: PipelineLane::ALL.map(|_| SendQueue::new(false, config.queue)),
-            routes: Route::all(),
+            last_connections: LastConnection::all(),
             pipeline_counters: StreamCounters::default(),
-            receipts: Arc::default(),
-            #[cfg(feature = "etcd-2")]
-            term: AtomicU64::new(0),
-            #[cfg(feature = "etcd-2")]
-            term_raised: Notify::new(),
+            progress: Arc::default(),
+            etcd_2_term: LeaderTerm::default(),
             calls: PeerCalls::new(config.call_bytes_max),
             defers_appends: config.defers_appends,
             last_request: Mutex::default(),
@@ -147,7 +136,7 @@ impl Peer {
             snapshots_received: Arc::default(),
             has_writers: AtomicBool::new(false),
             rest: Rest::default(),
-            signature: Arc::default(),
+            reported: Arc::default(),
             is_cut: AtomicBool::new(false),
             is_ignored: AtomicBool::new(false),
         }
@@ -159,12 +148,12 @@ impl Peer {
     }
 
     pub(crate) fn record_request(&self) {
-        *self.last_request.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *lock(&self.last_request) = Some(Instant::now());
     }
 
     /// Whether the peer's appends may be deferred. Returns false if the peer has recently sent a request.
     pub(crate) fn may_defer(&self) -> bool {
-        let last = || *self.last_request.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = || *lock(&self.last_request);
         self.defers_appends && last().is_none_or(|last| last.elapsed() >= PAUSE_AFTER_REQUEST)
     }
 
@@ -188,7 +177,7 @@ impl Peer {
     }
 
     fn reroute(&self) {
-        self.routes.iter().for_each(Route::reconsider);
+        self.last_connections.iter().for_each(LastConnection::reconsider);
     }
 
     #[inline]
@@ -198,33 +187,6 @@ impl Peer {
 
     pub(crate) fn counters(&self, kind: StreamKind) -> &StreamCounters {
         &self.streams[kind as usize].1
-    }
-
-    #[cfg(feature = "etcd-2")]
-    fn answered_in(&self, term: u64) {
-        if term > self.term.load(Ordering::Relaxed) {
-            self.term.fetch_max(term, Ordering::Relaxed);
-            self.term_raised.notify_waiters();
-        }
-    }
-
-    /// Returns the last term in which the peer was the leader, as far as this member knows.
-    #[cfg(feature = "etcd-2")]
-    pub(crate) fn term(&self) -> Option<u64> {
-        Some(self.term.load(Ordering::Relaxed)).filter(|term| *term > 0)
-    }
-
-    /// Waits until [`term`](Self::term) is above `term`.
-    #[cfg(feature = "etcd-2")]
-    pub(crate) async fn term_above(&self, term: u64) {
-        loop {
-            // Created before the check, so that no change is missed.
-            let raised = self.term_raised.notified();
-            if self.term() > Some(term) {
-                return;
-            }
-            raised.await;
-        }
     }
 
     /// Closes the streams to the peer for good.
@@ -253,7 +215,7 @@ impl Peer {
 
     /// Whether a call to the peer is open, or a snapshot is on its way to or from it.
     pub(crate) fn is_busy(&self) -> bool {
-        let link = self.calls.link.lock().unwrap_or_else(PoisonError::into_inner);
+        let link = lock(&self.calls.link);
         link.as_ref().is_some_and(|link| link.is_busy()) || self.has_snapshot()
     }
 

@@ -1,13 +1,13 @@
 //! Tells whether a peer gets messages. One that gets none may *rest*: it then has no task and no socket.
 //!
-//! `api/resting.rs` decides which peers rest, and ends and starts their tasks.
+//! `tasks/resting.rs` decides which peers rest, and ends and starts their tasks.
 
 use super::Peer;
-use crate::transport::StreamKind;
+use crate::transport::{StreamKind, lock};
 use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::task::AbortHandle;
 
@@ -32,7 +32,7 @@ pub(crate) struct Rest {
 /// Starts the tasks of a resting peer. It takes the lock of the tasks, so the caller must not hold that of the peers.
 ///
 /// `Metrics` holds the peers, and must stay unwind safe. `AssertUnwindSafe` is right because that lock ignores poisoning.
-pub(crate) struct Waker(pub(crate) AssertUnwindSafe<Box<Wake>>);
+pub(crate) struct PeerWaker(pub(crate) AssertUnwindSafe<Box<Wake>>);
 
 type Wake = dyn Fn(&Arc<Peer>) + Send + Sync;
 
@@ -43,7 +43,7 @@ impl Peer {
 
     /// Records a message. Returns false if the peer rests.
     ///
-    /// Only `send_otherwise` calls this, under the lock of its route. So the fast path of `send` costs nothing more.
+    /// Only `send_otherwise` calls this, under the lock of its `LastConnection`. So the fast path of `send` costs nothing more.
     pub(super) fn mark_used(&self) -> bool {
         self.rest.state.try_update(SeqCst, SeqCst, |it| (it != RESTING).then_some(USED)).is_ok()
     }
@@ -85,7 +85,7 @@ impl Peer {
     /// Retires the connection for calls, if the peer has answered none since the last check.
     pub(crate) fn end_idle_calls(&self) {
         let answered = self.calls.answered.load(SeqCst);
-        let link = self.calls.link.lock().unwrap_or_else(PoisonError::into_inner);
+        let link = lock(&self.calls.link);
         let is_idle = self.rest.answered.swap(answered, SeqCst) == answered;
         if let Some(link) = link.as_ref().filter(|link| is_idle && !link.is_busy()) {
             link.takes_calls(Duration::ZERO);
@@ -93,11 +93,11 @@ impl Peer {
     }
 
     pub(crate) fn add_writer(&self, task: AbortHandle) {
-        self.rest.writers.lock().unwrap_or_else(PoisonError::into_inner).push(task);
+        lock(&self.rest.writers).push(task);
     }
 
     pub(crate) fn end_writers(&self) {
-        let mut writers = self.rest.writers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut writers = lock(&self.rest.writers);
         writers.drain(..).for_each(|task| task.abort());
         self.has_writers.store(false, SeqCst);
     }
@@ -109,7 +109,7 @@ impl Peer {
     }
 }
 
-impl fmt::Debug for Waker {
+impl fmt::Debug for PeerWaker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Waker")
     }

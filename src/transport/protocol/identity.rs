@@ -1,6 +1,6 @@
 //! The HTTP headers with which members identify themselves, in requests and responses.
 //!
-//! `connections/accept/route.rs` and `protocol/request.rs` check the headers of the other member.
+//! `accept/route.rs` and `protocol/request.rs` check the headers of the other member.
 //!
 //! Source: etcd 3.7.4, `rafthttp/stream.go:586-590`, `util.go:74-77` and `http.go:367-368`.
 //! The headers are the same since 3.4. Names are spelled as Go canonicalises them.
@@ -11,12 +11,12 @@ use super::stream_codec::StreamCodec;
 use crate::MemberId;
 use crate::http::Headers;
 use crate::transport::{StreamKind, Version};
+use std::str::FromStr;
 
 pub(crate) const CLUSTER_ID: &str = "X-Etcd-Cluster-Id";
 pub(crate) const MIN_CLUSTER_VERSION: &str = "X-Min-Cluster-Version";
 pub(crate) const PEER_URLS: &str = "X-Peerurls";
 /// The term of a stream of etcd 2.
-#[cfg(feature = "etcd-2")]
 pub(crate) const RAFT_TERM: &str = "X-Raft-Term";
 pub(crate) const RAFT_TO: &str = "X-Raft-To";
 pub(crate) const SERVER_FROM: &str = "X-Server-From";
@@ -108,7 +108,7 @@ impl Identity {
         process.into_iter().chain(self.has_groups.then_some((FRAMES, SHORT_FRAMES)))
     }
 
-    /// Returns the receiver for the header of a `POST`. Only groups need it, because their messages do not name the host.
+    /// Returns the receiver for the header of a `POST`. Only groups need it, because their messages do not name the member.
     pub(crate) fn posted_to(&self, to: MemberId) -> Option<MemberId> {
         self.has_groups.then_some(to)
     }
@@ -150,7 +150,12 @@ pub(crate) fn names_duplex(headers: &Headers) -> bool {
 
 /// Reads the header [`CALL_BYTES_MAX`].
 pub(crate) fn read_call_bytes_max(headers: &Headers) -> Option<usize> {
-    std::str::from_utf8(headers.get(CALL_BYTES_MAX)?).ok()?.parse().ok()
+    parse_header(headers, CALL_BYTES_MAX)
+}
+
+/// Returns the value of a header, or `None` if it is missing or invalid.
+pub(crate) fn parse_header<T: FromStr>(headers: &Headers, name: &str) -> Option<T> {
+    str::from_utf8(headers.get(name)?).ok()?.parse().ok()
 }
 
 /// Reads a version header. A missing one means 2.0. Returns `None` if the version is invalid.

@@ -1,6 +1,6 @@
 //! The heads of requests, and the meaning of the responses. Sans-IO.
 //!
-//! `net/client.rs` sends the requests, and `connections/accept/route.rs` is the other side.
+//! `net/client.rs` sends the requests, and `accept/route.rs` is the other side.
 //!
 //! Source: etcd 3.7.4, `rafthttp/stream.go:568-678` (`streamReader.dial`), `pipeline.go:134-176` (`post`) and
 //! `util.go:64-117` (`createPostRequest`, `checkPostResponse`).
@@ -8,12 +8,11 @@
 //! Differences: an invalid version header is an error, where etcd panics. There is no
 //! `Accept-Encoding`, because this crate does not read gzip.
 
-#[cfg(feature = "etcd-2")]
-use super::identity::RAFT_TERM;
 use super::identity::{
     ARRIVAL_PATH, CALL_BYTES_MAX, CALLS_PATH, CALLS_PROTOCOL, CLUSTER_ID, COMPRESSION, DIALECT,
     DUPLEX_PROTOCOL, GREETING, GROUP, Identity, MIN_CLUSTER_VERSION, PEER_URLS, PUSH_PREFIX,
-    PUSH_PROTOCOL, RAFT_TO, SERVER_FROM, SERVER_VERSION, ZSTD, read_call_bytes_max, read_version,
+    PUSH_PROTOCOL, RAFT_TERM, RAFT_TO, SERVER_FROM, SERVER_VERSION, ZSTD, read_call_bytes_max,
+    read_version,
 };
 use super::snapshot_part::{PartHead, PartKind, SNAPSHOT};
 use super::stream_codec::StreamCodec;
@@ -33,8 +32,7 @@ pub(crate) fn stream_request(
     to: MemberId,
     url: &PeerUrl,
 ) -> Vec<u8> {
-    #[cfg(feature = "etcd-2")]
-    if let StreamCodec::MsgApp { term } = codec {
+    if let StreamCodec::Etcd2 { term } = codec {
         let (line, term) = (format!("GET /raft/stream/{}", identity.id_text), term.to_string());
         return request_head(identity, &line, &[(RAFT_TERM, &term)], Some(to), url).into_bytes();
     }
@@ -201,13 +199,8 @@ pub(crate) fn check_stream_response(
     codec: StreamCodec,
 ) -> Result<(), ConnectionError> {
     let server = read_version(&response.headers, SERVER_VERSION).ok_or(ConnectionError::Version)?;
-    let is_served = match codec {
-        StreamCodec::MsgAppV2 | StreamCodec::Message | StreamCodec::Groups(_) => {
-            server.serves_streams(&identity.version)
-        }
-        #[cfg(feature = "etcd-2")]
-        StreamCodec::MsgApp { .. } => true,
-    };
+    let is_served =
+        matches!(codec, StreamCodec::Etcd2 { .. }) || server.serves_streams(&identity.version);
     // A proxy, or a member that is starting, answers with 5xx and may name no version.
     if !is_served && response.status < 500 {
         return Err(ConnectionError::Unsupported(codec.kind()));
@@ -282,9 +275,8 @@ pub(crate) fn check_probe_response(status: u16, text: &[u8]) -> Result<Timestamp
 pub(crate) fn precondition(text: &[u8]) -> ConnectionError {
     match text.trim_suffix(b"\n") {
         b"incompatible version" => ConnectionError::IncompatibleVersion,
-        b"cluster ID mismatch" => ConnectionError::ClusterMismatch,
-        #[cfg(feature = "etcd-2")]
-        b"clusterID mismatch" => ConnectionError::ClusterMismatch,
+        // The second spelling is that of etcd 2.
+        b"cluster ID mismatch" | b"clusterID mismatch" => ConnectionError::ClusterMismatch,
         b"to field mismatch" => ConnectionError::MemberMismatch,
         b"dialect mismatch" => ConnectionError::DialectMismatch,
         _ => ConnectionError::status(412, text),

@@ -1,6 +1,6 @@
 //! The codecs of the streams.
 //!
-//! This file only names them. `send/encoder.rs` and `connections/receive/decoder.rs` create the encoders and decoders.
+//! This file only names them. `send/encoder.rs` and `streams/decoder.rs` create the encoders and decoders.
 
 use crate::transport::StreamKind;
 
@@ -14,8 +14,7 @@ pub(crate) enum StreamCodec {
     /// Carries the messages of many groups, on either stream.
     Groups(StreamKind),
     /// Carries only the `MsgApp`s of one term.
-    #[cfg(feature = "etcd-2")]
-    MsgApp {
+    Etcd2 {
         term: u64,
     },
 }
@@ -23,11 +22,9 @@ pub(crate) enum StreamCodec {
 impl StreamCodec {
     pub(crate) const fn kind(self) -> StreamKind {
         match self {
-            Self::MsgAppV2 => StreamKind::MsgApp,
+            Self::MsgAppV2 | Self::Etcd2 { .. } => StreamKind::MsgApp,
             Self::Message => StreamKind::Message,
             Self::Groups(kind) => kind,
-            #[cfg(feature = "etcd-2")]
-            Self::MsgApp { .. } => StreamKind::MsgApp,
         }
     }
 }

@@ -8,9 +8,8 @@ use crate::error::{DecodeError, DecodeErrorKind, EncodeError, Fault};
 use crate::http::{BodyError, BodyErrorKind, HeadError};
 use crate::raftpb::MessageType;
 use crate::transport::StreamKind;
-use std::fmt;
-use std::io;
 use std::time::Duration;
+use std::{fmt, io};
 
 /// Why a stream could not be opened, or why it ended.
 ///
@@ -48,7 +47,7 @@ pub enum ConnectionError {
     ClusterMismatch,
     /// 412: another member listens at this address.
     MemberMismatch,
-    /// Only one of the two members uses [`Dialect::RaftRs`](crate::raftpb::Dialect::RaftRs), or has
+    /// Only one of the two members uses a [dialect](crate::raftpb::Dialect) that etcd cannot read, or has
     /// [groups](crate::transport::TransportConfig::has_groups). They would misread each other.
     DialectMismatch,
     /// The peer sent another HTTP status. The text is the first line of the response's body.
@@ -99,7 +98,7 @@ pub enum ConnectionError {
     /// The first MiB of each message does not count.
     ChunkedLimit(usize),
     /// The peer sent invalid bytes on a compressed stream.
-    InvalidCompression(crate::transport::PackError),
+    InvalidCompression(crate::transport::CompressionError),
     /// The two members have no secret in common.
     SecretMismatch,
     /// This member has a secret, and the peer has none. The peer's own requests get status 401.
@@ -295,7 +294,7 @@ impl From<DecodeError> for ConnectionError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SendError {
-    /// The receiver is neither a peer nor a [remote](crate::transport::Transport::add_remote). etcd drops such messages silently.
+    /// The receiver is neither a peer nor a [remote](crate::transport::Transport::add_remote). The log warns once if it was never added.
     UnknownPeer,
     /// The peer has opened no stream, and has no address to which the message could be posted.
     ///

@@ -1,12 +1,11 @@
 //! The events that the transport reports to its handler.
 //!
-//! `connections/context.rs` emits them, and `log.rs` logs them.
+//! `context/mod.rs` emits them, and `log.rs` logs them.
 
 use crate::transport::{ConnectionError, MessageClass};
 use crate::{GroupId, MemberId};
-use std::fmt;
-use std::io;
 use std::net::SocketAddr;
+use std::{fmt, io};
 
 /// One of a peer's two streams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -57,7 +56,7 @@ impl fmt::Display for Direction {
 }
 
 /// How to log a failure.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Loudness {
     Warning,
     /// The failure is expected: the peer may be starting, or is on the old network.
@@ -69,7 +68,7 @@ pub(crate) enum Loudness {
 /// What the log adds to the event of a failure.
 #[derive(Clone, Copy, Default)]
 #[cfg_attr(not(feature = "tracing"), expect(dead_code, reason = "there is no log"))]
-pub(crate) struct Facts<'a> {
+pub(crate) struct LogDetails<'a> {
     /// The address that was dialed.
     pub(crate) address: Option<&'a dyn fmt::Display>,
     /// The member that a refused request claims to come from.
@@ -128,7 +127,7 @@ pub enum Event<'a> {
     ///
     /// If the peer leads, a raft with pre-vote need not wait for its election timeout. The evidence may be false,
     /// because a firewall or a proxy may refuse too. So first wait for one more heartbeat, and ignore the event if the
-    /// leader's leases rely on the timeouts of its followers. A host that hangs or vanishes causes no event.
+    /// leader's leases rely on the timeouts of its followers. A machine that hangs or vanishes causes no event.
     /// In a large cluster an idle peer has no streams, so it causes no event either.
     ///
     /// The event comes once for each of the two streams, after the last message of that stream.
@@ -152,8 +151,8 @@ pub enum Event<'a> {
     /// Queued messages are lost, because their stream has ended.
     ///
     /// The event follows [`Ended`](Self::Ended), and each lost message is counted in exactly one event. If the
-    /// stream ended within a batch, the first messages of that batch may have arrived nevertheless. Pass the
-    /// event to raft-rs with `report_unreachable`.
+    /// stream ended within a batch, the first messages of that batch may have arrived nevertheless. Tell
+    /// your raft that the peer is unreachable.
     #[non_exhaustive]
     Lost {
         /// The receiver of the messages.
@@ -237,7 +236,7 @@ pub enum Event<'a> {
         /// Why the probe failed.
         error: &'a ConnectionError,
     },
-    /// A probe of the peer succeeded, after at least one had failed.
+    /// A probe of the peer succeeded, after at least one had failed. A member of another cluster answers probes too.
     #[non_exhaustive]
     Healthy {
         /// The peer that was probed.

@@ -4,13 +4,15 @@
 //!
 //! The embedder installs the subscriber. The texts of the events are in `event.rs`.
 
-use super::event::{Facts, Loudness};
+use super::cause_of;
+use super::event::{LogDetails, Loudness};
 use super::names::MemberNames;
 use crate::MemberId;
-use crate::transport::{ConnectionError, Direction, Event};
-use std::collections::VecDeque;
+use crate::transport::{ConnectionError, Direction, Event, lock};
+use std::collections::{HashSet, VecDeque};
+use std::mem::discriminant;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 use tokio::time::Instant;
 use tracing::field::display;
@@ -19,6 +21,9 @@ use tracing::{Span, debug, error, info, warn};
 /// How many lines each [`LogLimit`] allows in a period.
 const LINES_PER_PERIOD: u64 = 50;
 const PERIOD: Duration = Duration::from_secs(10);
+
+/// How many different causes pass a [`LogLimit`] in a period. A stranger can invent any number of them.
+const CAUSES_PER_PERIOD: usize = 50;
 
 /// How many different refusals are remembered, to leave out their repeats.
 const RECENT_MAX: usize = 16;
@@ -33,12 +38,12 @@ pub(crate) struct EventLog {
     /// Requests with the id of a connected member. Other refusals must not hide them.
     stolen_ids: LogLimit,
     /// The latest refusals that tend to repeat, and when each has last happened.
-    recent: Mutex<VecDeque<(Refusal, Instant)>>,
+    recent: Mutex<VecDeque<(RefusedRequest, Instant)>>,
     others: LogLimit,
 }
 
 /// A refused request: the sender's address, the sender's id, and the reason.
-type Refusal = (Option<IpAddr>, Option<MemberId>, String);
+type RefusedRequest = (Option<IpAddr>, Option<MemberId>, String);
 
 impl EventLog {
     pub(crate) fn new(names: MemberNames) -> Self {
@@ -53,19 +58,21 @@ impl EventLog {
     }
 
     /// Logs an event. Only a failure can be less loud than a warning.
-    pub(crate) fn log(&self, event: &Event<'_>, loudness: Loudness, facts: Facts<'_>) {
+    pub(crate) fn log(&self, event: &Event<'_>, loudness: Loudness, details: LogDetails<'_>) {
         let is_usual = loudness == Loudness::Usual;
         let _span = self.span.enter();
         let is_allowed = match event {
-            _ if self.repeats_refusal(event, facts) => false,
-            Event::Refused { status: Some(409), .. } => self.stolen_ids.allow(),
-            Event::Refused { .. } | Event::NotAccepted { .. } => self.refusals.allow(),
-            Event::Cleartext { .. } => self.refusals.allow(),
+            _ if self.repeats_refusal(event, details) => false,
+            Event::Refused { status: Some(409), .. } => self.stolen_ids.allow(event, loudness),
+            Event::Refused { .. } | Event::NotAccepted { .. } => {
+                self.refusals.allow(event, loudness)
+            }
+            Event::Cleartext { .. } => self.refusals.allow(event, loudness),
             // These are at the level `debug`, which is usually off. They must not use up the limit.
             Event::Lost { .. } | Event::Dropped { .. } | Event::Gone { .. } => true,
-            _ => self.others.allow(),
+            _ => self.others.allow(event, loudness),
         };
-        let (name, address) = (|peer| self.names.of(peer), facts.address.map(display));
+        let (name, address) = (|peer| self.names.of(peer), details.address.map(display));
         match failure(event) {
             _ if !is_allowed => {}
             Some((peer, ConnectionError::NotRaftwire)) if is_usual => {
@@ -77,28 +84,37 @@ impl EventLog {
             Some((peer, error)) if loudness == Loudness::Echo => {
                 info!(peer = %name(peer), address, %error, "another connection to a peer failed too");
             }
-            _ => write(event, &self.names, facts),
+            _ => write(event, &self.names, details),
         }
     }
 
     /// Whether the same refusal has happened within the last `PERIOD`.
     ///
     /// A process that was replaced, or that has a wrong setting, may keep dialing for hours.
-    fn repeats_refusal(&self, event: &Event<'_>, facts: Facts<'_>) -> bool {
+    fn repeats_refusal(&self, event: &Event<'_>, details: LogDetails<'_>) -> bool {
         let refusal = match *event {
             Event::Refused { from, status: Some(401 | 409 | 412), reason } => {
-                let difference = facts.difference.unwrap_or_default();
-                (from.map(|from| from.ip()), facts.sender, format!("{reason}{difference}"))
+                let difference = details.difference.unwrap_or_default();
+                (from.map(|from| from.ip()), details.sender, format!("{reason}{difference}"))
             }
             Event::NotAccepted { error } => (None, None, error.to_string()),
             _ => return false,
         };
-        let (mut recent, now) =
-            (self.recent.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let (mut recent, now) = (lock(&self.recent), Instant::now());
         let last = recent.iter().position(|it| it.0 == refusal).and_then(|at| recent.remove(at));
         recent.truncate(RECENT_MAX - 1);
         recent.push_front((refusal, now));
         last.is_some_and(|(_, at)| now - at < PERIOD)
+    }
+}
+
+/// Returns what has happened and why, without the member or the address.
+fn cause_of_event(event: &Event<'_>) -> String {
+    match (*event, failure(event)) {
+        (_, Some((_, error))) | (Event::Ended { error, .. }, _) => cause_of(error),
+        (Event::Refused { reason, .. } | Event::Cleartext { reason, .. }, _) => cause_of(reason),
+        (Event::NotAccepted { error }, _) => cause_of(error),
+        _ => format!("{:?}", discriminant(event)),
     }
 }
 
@@ -111,7 +127,11 @@ const fn failure<'a>(event: &Event<'a>) -> Option<(MemberId, &'a ConnectionError
     }
 }
 
-fn write(event: &Event<'_>, names: &MemberNames, Facts { address, sender, difference }: Facts<'_>) {
+fn write(
+    event: &Event<'_>,
+    names: &MemberNames,
+    LogDetails { address, sender, difference }: LogDetails<'_>,
+) {
     let name = |peer: &MemberId| display(names.of(*peer));
     let (address, sender) = (address.map(display), sender.as_ref().map(name));
     match event {
@@ -178,30 +198,33 @@ fn write(event: &Event<'_>, names: &MemberNames, Facts { address, sender, differ
     }
 }
 
-/// Allows a few log lines in each period.
+/// Allows a few log lines in each period, and the first line of each cause.
 #[derive(Debug, Default)]
-struct LogLimit(Mutex<Option<Period>>);
+struct LogLimit(Mutex<Period>);
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug, Default)]
 struct Period {
-    start: Instant,
+    start: Option<Instant>,
     lines: u64,
+    dropped: u64,
+    causes: HashSet<(Loudness, String)>,
 }
 
 impl LogLimit {
-    /// Returns whether a line may be logged. Logs how many lines the last period dropped.
-    fn allow(&self) -> bool {
-        let now = Instant::now();
-        let mut current = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let last = current.filter(|period| now - period.start >= PERIOD);
-        let period = match &mut *current {
-            Some(period) if last.is_none() => period,
-            current => current.insert(Period { start: now, lines: 0 }),
-        };
+    /// Returns whether `event` may be logged. Logs how many lines the last period dropped.
+    fn allow(&self, event: &Event<'_>, loudness: Loudness) -> bool {
+        let cause = (loudness, cause_of_event(event));
+        let (mut period, now) = (lock(&self.0), Instant::now());
+        let mut dropped = 0;
+        if period.start.is_none_or(|start| now - start >= PERIOD) {
+            dropped = period.dropped;
+            *period = Period { start: Some(now), ..Period::default() };
+        }
+        let is_new = period.causes.len() < CAUSES_PER_PERIOD && period.causes.insert(cause);
+        let is_allowed = is_new || period.lines < LINES_PER_PERIOD;
         period.lines += 1;
-        let is_allowed = period.lines <= LINES_PER_PERIOD;
-        drop(current);
-        let dropped = last.map_or(0, |last| last.lines.saturating_sub(LINES_PER_PERIOD));
+        period.dropped += u64::from(!is_allowed);
+        drop(period);
         if dropped > 0 {
             warn!(dropped, "too many events: some were not logged");
         }
@@ -213,29 +236,12 @@ impl LogLimit {
 mod tests {
     use super::*;
     use crate::transport::StreamKind;
-    use std::io::{self, Write};
-    use std::sync::Arc;
-
-    /// Collects log lines.
-    #[derive(Clone, Default)]
-    struct Lines(Arc<Mutex<Vec<u8>>>);
-
-    impl Write for Lines {
-        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.0.lock().unwrap().write(bytes)
-        }
-
-        fn flush(&mut self) -> io::Result<()> {
-            Ok(())
-        }
-    }
 
     #[test]
     fn logs_each_event_once_with_its_fields() {
-        let lines = Lines::default();
-        let writer = lines.clone();
+        let file = tempfile::NamedTempFile::new().unwrap();
         let subscriber = tracing_subscriber::fmt()
-            .with_writer(move || writer.clone())
+            .with_writer(file.reopen().unwrap())
             .without_time()
             .with_ansi(false)
             .with_target(false)
@@ -243,7 +249,7 @@ mod tests {
         tracing::subscriber::with_default(subscriber, || {
             let log = EventLog::new(MemberNames::default());
             let (peer, kind) = (MemberId(0xab), StreamKind::Message);
-            let log = |event: &Event<'_>| log.log(event, Loudness::Warning, Facts::default());
+            let log = |event: &Event<'_>| log.log(event, Loudness::Warning, LogDetails::default());
             log(&Event::Read { peer, kind });
             log(&Event::Failed { peer, kind, error: &ConnectionError::UnknownMember });
             log(&Event::Failed { peer, kind, error: &ConnectionError::Removed });
@@ -254,7 +260,7 @@ mod tests {
             log(&Event::Refused { from, status: Some(409), reason: "y\n" });
             log(&Event::Healthy { peer });
         });
-        let text = String::from_utf8(lines.0.lock().unwrap().clone()).unwrap();
+        let text = std::fs::read_to_string(&file).unwrap();
         let (refusals, others): (Vec<_>, Vec<_>) =
             text.lines().map(str::trim).partition(|line| line.contains("refused a request"));
         assert_eq!(refusals.len() as u64, LINES_PER_PERIOD);
@@ -272,11 +278,11 @@ mod tests {
     }
 
     #[test]
-    fn a_host_with_wrong_settings_is_logged_once() {
+    fn a_member_with_wrong_settings_is_logged_once() {
         let log = EventLog::new(MemberNames::default());
         for (status, reason) in [(401, "secret"), (409, "id"), (412, "dialect")] {
             let event = Event::Refused { from: None, status: Some(status), reason };
-            let from = |id| Facts { sender: Some(MemberId(id)), ..Facts::default() };
+            let from = |id| LogDetails { sender: Some(MemberId(id)), ..LogDetails::default() };
             let repeats = [1, 2, 1].map(|id| log.repeats_refusal(&event, from(id)));
             assert_eq!(repeats, [false, false, true], "{status}");
         }
@@ -284,9 +290,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn allows_a_few_lines_in_each_period() {
-        let limit = LogLimit::default();
+        let (limit, event) = (LogLimit::default(), Event::Healthy { peer: MemberId(1) });
         for _ in 0..3 {
-            let allowed = (0..1000).filter(|_| limit.allow()).count() as u64;
+            let allowed =
+                (0..1000).filter(|_| limit.allow(&event, Loudness::Warning)).count() as u64;
             assert_eq!(allowed, LINES_PER_PERIOD);
             tokio::time::advance(PERIOD).await;
         }

@@ -1,13 +1,13 @@
 //! Groups the message types into classes. Losses are reported by class, and the class decides which lane of
 //! a stream a message takes.
 //!
-//! `peer/ways.rs` chooses the stream, and `send/queue.rs` has the lanes.
+//! `peer/routing.rs` chooses the stream, and `send/queue.rs` has the lanes.
 
 use crate::raftpb::{MessageType, RaftMessage};
 use bytes::Bytes;
 use std::fmt;
 
-// The types that carry an `OwnMessage`. They are far from the numbers of etcd and raft-rs.
+// The types that carry an `OwnMessage`. They are far from the numbers of all dialects.
 pub(crate) const OWN: MessageType = MessageType(126);
 pub(crate) const OWN_APPEND: MessageType = MessageType(127);
 

@@ -4,11 +4,10 @@
 
 use crate::GroupId;
 use crate::buf::WriteQueue;
-#[cfg(feature = "etcd-2")]
-use crate::codec::msgapp;
 use crate::codec::{CodecConfig, groups, message, msgappv2};
 use crate::error::{EncodeError, EncodeErrorKind};
 use crate::raftpb::{Head, Message, Parts, RaftMessage, is_bare_link_heartbeat};
+use crate::transport::protocol::etcd_2;
 use crate::transport::protocol::identity::GROUP;
 use crate::transport::protocol::stream_codec::StreamCodec;
 
@@ -18,8 +17,7 @@ pub(crate) enum Encoder {
     MsgAppV2(msgappv2::Encoder),
     Message(message::Encoder),
     Groups(groups::Encoder),
-    #[cfg(feature = "etcd-2")]
-    MsgApp(msgapp::Encoder),
+    Etcd2(etcd_2::Encoder),
     Request(RequestEncoder),
 }
 
@@ -29,8 +27,7 @@ impl Encoder {
             StreamCodec::MsgAppV2 => Self::MsgAppV2(msgappv2::Encoder::new(config)),
             StreamCodec::Message => Self::Message(message::Encoder::new(config)),
             StreamCodec::Groups(_) => Self::Groups(groups::Encoder::new(config)),
-            #[cfg(feature = "etcd-2")]
-            StreamCodec::MsgApp { term } => Self::MsgApp(msgapp::Encoder::new(
+            StreamCodec::Etcd2 { term } => Self::Etcd2(etcd_2::Encoder::new(
                 CodecConfig { may_drop_fields: true, ..config },
                 term,
             )),
@@ -60,7 +57,7 @@ impl Encoder {
         }
     }
 
-    /// Encodes a link heartbeat, which may be a receipt. `TransportConfig::check` refuses limits that are too low for it.
+    /// Encodes a link heartbeat, which may be a progress report. `TransportConfig::check` refuses limits that are too low for it.
     pub(super) fn encode_heartbeat(&mut self, head: Head, queue: &mut WriteQueue) {
         let heartbeat: Message = Parts::plain(head, Vec::new(), None);
         match self {
@@ -79,9 +76,8 @@ impl Encoder {
         match self {
             Self::MsgAppV2(encoder) => encoder.encode(message, queue).map(drop),
             Self::Message(encoder) => encoder.encode(message, queue).map(drop),
-            #[cfg(feature = "etcd-2")]
-            Self::MsgApp(encoder) => encoder.encode(message, queue).map(drop),
-            // The receiver would take it for a receipt. Without groups, no peer has the id 0.
+            Self::Etcd2(encoder) => encoder.encode(message, queue).map(drop),
+            // The receiver would take it for a progress report. Without groups, no peer has the id 0.
             Self::Groups(_)
                 if message.head().is_link_heartbeat() && !is_bare_link_heartbeat(message) =>
             {
@@ -145,7 +141,7 @@ mod tests {
     use crate::transport::StreamKind;
 
     #[test]
-    fn refuses_a_heartbeat_that_the_peer_would_take_for_a_receipt() {
+    fn refuses_a_heartbeat_that_the_peer_would_take_for_a_progress_report() {
         let codec = StreamCodec::Groups(StreamKind::Message);
         let (mut encoder, mut queue) =
             (Encoder::stream(codec, CodecConfig::default()), WriteQueue::new());
@@ -154,7 +150,7 @@ mod tests {
         let error = encoder.encode(GroupId(9), &heartbeat, &mut queue).unwrap_err();
         assert_eq!((error.kind, queue.len()), (EncodeErrorKind::NoIds, 0));
         encoder.encode_heartbeat(head, &mut queue);
-        assert!(queue.len() > 1, "a receipt has its fields");
+        assert!(queue.len() > 1, "a report has its fields");
     }
 
     #[test]

@@ -1,12 +1,11 @@
 //! The trait that the embedder implements to answer other requests on the peer port.
 //!
-//! The paths of raft never reach it: `connections/accept/route.rs` takes those first.
+//! The paths of raft never reach it: `accept/route.rs` takes those first.
 
 use crate::http::RequestHead;
 use crate::transport::HttpResponse;
 use bytes::Bytes;
 use std::fmt;
-use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use tokio::runtime::Handle;

@@ -1,9 +1,9 @@
 //! Derives from the settings how this member identifies itself, and how another member differs from it.
 
 use crate::transport::protocol::identity::Identity;
+use crate::transport::protocol::reported_identity::ReportedIdentity;
 #[cfg(feature = "secret")]
 use crate::transport::protocol::secret::Keyring;
-use crate::transport::protocol::signature::Signature;
 use crate::transport::{ConnectionError, TransportConfig};
 use crate::{ClusterId, MemberId};
 use std::hash::{BuildHasher, RandomState};
@@ -12,7 +12,7 @@ impl Identity {
     pub(crate) fn of(config: &TransportConfig) -> Self {
         let mut urls: Vec<_> = config.urls.iter().map(ToString::to_string).collect();
         urls.sort();
-        let dialect = dialect(config);
+        let dialect = config.dialect_name();
         Self {
             id_text: config.id.to_string(),
             cluster_text: config.cluster.to_string(),
@@ -31,17 +31,7 @@ impl Identity {
     }
 }
 
-/// Returns the name of the dialect, or `None` if etcd can read it.
-pub(crate) const fn dialect(config: &TransportConfig) -> Option<&'static str> {
-    match (config.codec.dialect.has_extras(), config.has_groups) {
-        (false, false) => None,
-        (true, false) => Some("raft-rs"),
-        (false, true) => Some("groups"),
-        (true, true) => Some("raft-rs, groups"),
-    }
-}
-
-impl Signature {
+impl ReportedIdentity {
     /// If `error` reports a mismatch, returns a text with the other member's value and ours. `expected` is the member that was dialed.
     pub(crate) fn difference(
         &self,
@@ -66,7 +56,7 @@ impl Signature {
             }
             ConnectionError::DialectMismatch => {
                 let text = |dialect: Option<&str>| format!("{:?}", dialect.unwrap_or("etcd"));
-                ("dialect", text(Some(self.dialect.as_deref()?)), text(dialect(config)))
+                ("dialect", text(Some(self.dialect.as_deref()?)), text(config.dialect_name()))
             }
             _ => return None,
         };

@@ -3,8 +3,8 @@
 //! The socket stays with `writer.rs`. The queue knows a connection by its number.
 
 use super::{
-    BULK, BatchFormat, Close, Connection, Encoder, SPARE_IDLE, SendQueue, Shares, State,
-    TakenBatch, URGENT, wake,
+    AttachedConnection, BULK, BatchFormat, Close, Encoder, QueueState, SPARE_IDLE, SendQueue,
+    Shares, TakenBatch, URGENT, wake,
 };
 use crate::transport::{ConnectionError, QueueLevel};
 use std::sync::atomic::Ordering;
@@ -25,7 +25,7 @@ impl SendQueue {
         state.connections += 1;
         let number = state.connections;
         let (commits, deferral) = Default::default();
-        state.connection = Some(Connection {
+        state.connection = Some(AttachedConnection {
             number,
             encoder,
             format,
@@ -76,33 +76,29 @@ impl SendQueue {
 
     /// Ends the connection, because nothing arrives from the peer on any stream.
     pub(crate) fn end_silent(&self, timeout: Duration) {
-        let mut state = self.state();
-        state.silent_for = Some(timeout);
-        let writer = self.detach(&mut state);
-        drop(state);
-        wake(writer);
+        self.end_with(|state| state.silent_for = Some(timeout));
     }
 
     /// Ends the connection, because the peer has left the address from which it dialed.
     pub(crate) fn end_moved(&self) {
-        let mut state = self.state();
-        state.has_moved = true;
-        let writer = self.detach(&mut state);
-        drop(state);
-        wake(writer);
+        self.end_with(|state| state.has_moved = true);
     }
 
     /// Ends the connection, because it has had no messages for a while.
     pub(crate) fn end_idle(&self) {
+        self.end_with(|state| state.was_idle = true);
+    }
+
+    fn end_with(&self, record_reason: impl FnOnce(&mut QueueState)) {
         let mut state = self.state();
-        state.was_idle = true;
+        record_reason(&mut state);
         let writer = self.detach(&mut state);
         drop(state);
         wake(writer);
     }
 
     /// Detaches the connection and drops its queued messages. Returns the waker of its writer.
-    pub(super) fn detach(&self, state: &mut State) -> Option<Waker> {
+    pub(super) fn detach(&self, state: &mut QueueState) -> Option<Waker> {
         let connection = state.connection.take()?;
         self.attached.store(0, Ordering::Release);
         for lane in [URGENT, BULK] {

@@ -1,0 +1,38 @@
+//! What can be wrong with a compressed body. The type also exists without the feature `compression`.
+//!
+//! `protocol/compression/decompressor.rs` checks the sections.
+
+use std::fmt;
+
+/// What is invalid in a compressed body. `docs/wire.md` describes its sections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CompressionError {
+    /// A section is neither stored nor compressed.
+    UnknownKind,
+    /// A section is empty, or longer than a sender may make it.
+    Length,
+    /// A compressed section expands to more than 128 KiB.
+    Expansion,
+    /// The Zstandard frame has ended. It must stay open for the whole body.
+    FrameEnded,
+    /// Zstandard rejected the data with this error message.
+    Zstandard(&'static str),
+    /// The body ends within a section or within its message.
+    Truncated,
+}
+
+impl fmt::Display for CompressionError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::UnknownKind => "a pack has an unknown kind",
+            Self::Length => "a pack is empty or too long",
+            Self::Expansion => "a pack expands to more than 128 KiB",
+            Self::FrameEnded => "the frame of Zstandard has ended",
+            Self::Zstandard(text) => text,
+            Self::Truncated => "the body ends within a pack or a message",
+        })
+    }
+}
+
+impl std::error::Error for CompressionError {}
