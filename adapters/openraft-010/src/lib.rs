@@ -33,7 +33,7 @@
 //!
 //! `examples/openraft_kv` runs three processes, and has a state machine for the code above.
 //!
-//! In the repository, `docs/tutorial.md` ports a service step by step, and `docs/embedding.md` is the reference.
+//! In the repository, `docs/tutorial.md` ports a service step by step, and `docs/openraft.md` is the reference.
 //!
 //! # Types
 //!

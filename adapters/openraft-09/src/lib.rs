@@ -34,7 +34,7 @@
 //! # }
 //! ```
 //!
-//! In the repository, `docs/tutorial.md` ports a service step by step, and `docs/embedding.md` is the reference.
+//! In the repository, `docs/tutorial.md` ports a service step by step, and `docs/openraft.md` is the reference.
 //!
 //! # Types
 //!

@@ -43,7 +43,7 @@
 //! raft-rs 0.7 panics with "term should be set" if a node at term 0 refuses a pre-vote. That happens in a new
 //! cluster with `pre_vote` and different `priority`s. Start with term 1 in its hard state.
 //!
-//! In the repository, `docs/tutorial-raft-rs.md` ports a service step by step, and `docs/embedding.md` is the reference.
+//! In the repository, `docs/tutorial.md` ports a service step by step, and `docs/raft-rs.md` is the reference.
 //!
 //! # Health, metrics and tests
 //!

@@ -1,6 +1,6 @@
 //! Runs a small service on raftwire and on tonic through the same faults, in virtual time.
 //!
-//! `docs/library-scenes.md` explains the scenes and the judge.
+//! `docs/ci.md` explains the scenes and the judge.
 
 mod judge;
 mod net;

@@ -1,7 +1,7 @@
 //! The environment of a member: its disk, its network, and its stop signal.
 //!
 //! The simulator replaces these. Threads, clocks and random numbers are not here, because it replaces them below the
-//! standard library. See `docs/simulation.md`.
+//! standard library. See `docs/ci.md`.
 
 use futures_util::future::{BoxFuture, select};
 use raftwire::transport::{BoxSocket, Dial, Listener, Proxies, SocketOptions};

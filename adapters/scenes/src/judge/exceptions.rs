@@ -1,6 +1,6 @@
 //! The cases in which raftwire is clearly worse in a figure, and is right to be.
 //!
-//! Each case names its cause, and allows no more than that cause costs. `docs/library-scenes.md` lists them.
+//! Each case names its cause, and allows no more than that cause costs. `docs/ci.md` lists them.
 
 use super::figures::Figure;
 use super::{Outcome, limits, mean};

@@ -1,4 +1,4 @@
-//! Runs whole members in one process, from one seed. `docs/simulation.md` says how to use it, and what it checks.
+//! Runs whole members in one process, from one seed. `docs/ci.md` says how to use it, and what it checks.
 //!
 //! Each module uses only those before it.
 //!

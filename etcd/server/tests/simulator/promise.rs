@@ -119,8 +119,8 @@ pub(crate) fn fail_at_any_panic() {
 
 #[test]
 fn the_manual_lists_each_promise() {
-    let manual = include_str!("../../../../docs/simulation.md");
+    let manual = include_str!("../../../../docs/ci.md");
     for words in Promise::all().into_iter().map(Promise::name) {
-        assert!(manual.contains(&format!("| {words} |")), "docs/simulation.md lacks {words:?}");
+        assert!(manual.contains(&format!("| {words} |")), "docs/ci.md lacks {words:?}");
     }
 }
