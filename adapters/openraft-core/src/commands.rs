@@ -75,13 +75,14 @@ impl<T, F: Format<T>> Commands<T, F> {
 impl<T, F> Commands<T, F> {
     /// Returns a [`Packing`] to pass to `Forwarder::set_packing`.
     ///
-    /// The state machine must return one response for each command.
+    /// The state machine must return one response for each command. Otherwise the write fails, although it was applied.
     /// Only writes with exactly one command are packed. Any other write gets its own entry.
     #[must_use]
     pub const fn packing<R>() -> Packing<Self, Vec<R>> {
         let unpack = |all: Vec<R>, _| all.into_iter().map(|response| vec![response]).collect();
         let mut packing = Packing::new(Self::from_iter, unpack);
         packing.takes = Self::has_one;
+        packing.lengths = Some((|commands| commands.encodings().count(), Vec::len));
         packing
     }
 

@@ -124,6 +124,12 @@ impl Error {
         Self::new(ErrorKind::Failed, node, reason, true)
     }
 
+    /// Returns the error for a write whose entry was applied, but has no usable response.
+    pub(crate) fn of_entry(index: u64, reason: impl Display) -> Self {
+        let error = Self::local(ErrorKind::Failed, format_args!("entry {index}: {reason}"));
+        Self { may_have_run: true, ..error }
+    }
+
     pub(crate) fn old_peer(node: &impl Display) -> Self {
         let reason = "raftwire does not answer at its address: use the old network";
         Self { is_old_peer: true, ..Self::new(ErrorKind::Unsupported, node, reason, false) }

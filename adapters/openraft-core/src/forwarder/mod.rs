@@ -118,6 +118,8 @@ impl<R: Release, T: Send + 'static> SharedForwarder<R, T> {
     pub(crate) async fn write(&self, command: R::Command) -> Result<(R::LogId, T), Error> {
         let (shared, start) = (&*self.shared, Instant::now());
         let deadline = start + self.timeout.min(TIMEOUT_MAX);
+        let lengths = lock(&shared.packing).and_then(|packing| packing.lengths);
+        let expected = lengths.map(|(commands, responses)| (commands(&command), responses));
         let (number, alone) = {
             let LocalNode { host, codec, .. } = &*shared.local;
             let is_own = shared.was_leader.load(Relaxed);
@@ -140,7 +142,24 @@ impl<R: Release, T: Send + 'static> SharedForwarder<R, T> {
         };
         let ended = timeout_at(deadline, ended).await;
         cancel.1 = None;
-        match ended.unwrap_or_else(|_| shared.leave(number)) {
+        let (log_id, response) = self.result(ended.unwrap_or_else(|_| shared.leave(number)))?;
+        if let Some((commands, responses)) = expected
+            && responses(&response) != commands
+        {
+            let reason = format!(
+                "the leader's state machine has returned {} responses for {commands} commands: \
+                 return one for each command",
+                responses(&response)
+            );
+            return Err(Error::of_entry(R::split_log_id(&log_id).1, reason));
+        }
+        Ok((log_id, response))
+    }
+
+    /// Returns what the caller of a write gets for its outcome.
+    fn result(&self, outcome: Outcome<R, T>) -> Result<(R::LogId, T), Error> {
+        let shared = &*self.shared;
+        match outcome {
             Outcome::Written(log_id, response) => Ok((log_id, response)),
             Outcome::Answered(target, log_id, response) => {
                 match (shared.responses.decode)(detach(response, &shared.responses)) {

@@ -40,14 +40,19 @@ pub struct Packing<C, T> {
     pub(super) unpack: fn(T, usize) -> Vec<T>,
     /// Whether a command may join a pack.
     pub(crate) takes: fn(&C) -> bool,
+    /// Set if each command and each response is a list. Their lengths must then agree, also outside a pack.
+    pub(crate) lengths: Option<Lengths<C, T>>,
 }
+
+/// The functions that count the commands of a write, and its responses.
+type Lengths<C, T> = (fn(&C) -> usize, fn(&T) -> usize);
 
 impl<C, T> Packing<C, T> {
     /// `pack` makes one command of two or more. `unpack` gets the response to that command and their number.
     /// It must return one response per command, in order. Otherwise the callers get an error, although their commands were applied.
     #[must_use]
     pub const fn new(pack: fn(Vec<C>) -> C, unpack: fn(T, usize) -> Vec<T>) -> Self {
-        Self { pack, unpack, takes: |_| true }
+        Self { pack, unpack, takes: |_| true, lengths: None }
     }
 }
 
