@@ -2,7 +2,7 @@
 //!
 //! A commit notice is a request without entries that tells a follower the new commit index.
 //!
-//! openraft makes only one call to a node at a time. So a notice can [wait for the next append](Pace) only if its call
+//! openraft makes only one call to a node at a time. So a notice can [wait for the next append](NoticePacer) only if its call
 //! returns success immediately. A task sends the notice if no append follows. With `Network::with_pipelined_notices`, the call
 //! also returns early for a notice or heartbeat that is sent immediately. The next append then does not wait for that round trip.
 //!

@@ -8,109 +8,19 @@
 //! An input can also be a recipe for a command. That command must arrive unchanged too, and is then damaged.
 
 mod session;
+pub(super) mod types;
 
-use super::read::{RAW_JSON, read_as};
+use super::read::read_as;
 use super::tags::{DEPTH_MAX, JSON_SCALARS, STORED_DEPTH_MAX};
 use super::write::{write, write_within};
 use crate::format::serde_format::Serde;
 use crate::format::traits::Format;
 use bytes::Bytes;
 use raftwire::fuzzing::{Body, Choices, Env};
-use serde::de::value::MapAccessDeserializer;
-use serde::de::{MapAccess, Visitor};
-use serde::{Deserialize, Deserializer, Serialize};
-use std::collections::BTreeMap;
-use std::fmt;
+use types::Command;
 
 /// All targets, by the name of their corpus.
 pub const TARGETS: &[(&str, Body)] = &[("serde_decode", decode)];
-
-/// A type with the attributes that are hard for a format.
-#[derive(Debug, Deserialize, Serialize)]
-enum Command {
-    Unit,
-    Scalars(i128, f32, char, Vec<u8>),
-    Wide(u128),
-    Keys(BTreeMap<Option<i8>, Option<Option<()>>>),
-    Many(Vec<Option<Self>>),
-    Json(serde_json::Value),
-    Tagged(Tagged),
-    Adjacent(Adjacent),
-    Flat {
-        #[serde(alias = "k", default, skip_serializing_if = "String::is_empty")]
-        key: String,
-        #[serde(flatten)]
-        rest: BTreeMap<String, Untagged>,
-    },
-    Grant {
-        roles: BTreeMap<Id, Role>,
-        owners: BTreeMap<Role, Id>,
-        #[serde(deserialize_with = "like_raw_json")]
-        note: BTreeMap<String, String>,
-    },
-}
-
-#[derive(Debug, Deserialize, Serialize, PartialEq, Eq, PartialOrd, Ord)]
-struct Id(u64);
-
-#[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq, PartialOrd, Ord)]
-enum Role {
-    Reader,
-    Writer,
-}
-
-#[derive(Debug, Deserialize, Serialize)]
-#[serde(tag = "op")]
-enum Tagged {
-    Set {
-        value: Untagged,
-    },
-    Patch {
-        #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
-        ttl: Option<Option<u32>>,
-    },
-    #[serde(other)]
-    Other,
-}
-
-#[derive(Debug, Deserialize, Serialize)]
-#[serde(tag = "t", content = "c", deny_unknown_fields)]
-enum Adjacent {
-    Empty,
-    Pair(bool, Option<u8>),
-}
-
-#[derive(Debug, Deserialize, Serialize)]
-#[serde(untagged)]
-enum Untagged {
-    Number(i64),
-    Text(String),
-    Blob(Bytes),
-    Record { id: u16 },
-}
-
-fn present<'a, D: Deserializer<'a>>(reader: D) -> Result<Option<Option<u32>>, D::Error> {
-    Deserialize::deserialize(reader).map(Some)
-}
-
-/// Reads a map with the same calls as `serde_json::value::RawValue`. That type would need another feature of `serde_json`.
-pub(super) fn like_raw_json<'a, D: Deserializer<'a>>(
-    reader: D,
-) -> Result<BTreeMap<String, String>, D::Error> {
-    struct MapVisitor;
-    impl<'a> Visitor<'a> for MapVisitor {
-        type Value = BTreeMap<String, String>;
-
-        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("a map")
-        }
-
-        fn visit_map<A: MapAccess<'a>>(self, map: A) -> Result<Self::Value, A::Error> {
-            Deserialize::deserialize(MapAccessDeserializer::new(map))
-        }
-    }
-    reader.deserialize_newtype_struct(RAW_JSON, MapVisitor)
-}
 
 /// Checks the command of a recipe, and returns a raw input that differs slightly from it.
 fn generate(mut choices: Choices<'_>) -> Vec<u8> {

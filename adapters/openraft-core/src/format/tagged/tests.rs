@@ -118,7 +118,7 @@ fn reads_a_type_that_asks_for_raw_json() {
     }
     impl<'a> Deserialize<'a> for Raw {
         fn deserialize<D: Deserializer<'a>>(reader: D) -> Result<Self, D::Error> {
-            Ok(Self { json: fuzzing::like_raw_json(reader)?.into_values().collect() })
+            Ok(Self { json: fuzzing::types::like_raw_json(reader)?.into_values().collect() })
         }
     }
     check(Raw { json: "[1, 2]".into() });

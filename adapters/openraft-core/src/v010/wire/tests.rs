@@ -241,7 +241,7 @@ fn a_node_that_would_lose_a_field_is_neither_sent_nor_read() {
     #[derive(Clone, Debug, PartialEq, Eq)]
     #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
     struct Zoned(String, u8);
-    impl crate::NodeAddress for Zoned {
+    impl crate::traits::NodeAddress for Zoned {
         fn address(&self) -> &str {
             &self.0
         }
@@ -250,20 +250,16 @@ fn a_node_that_would_lose_a_field_is_neither_sent_nor_read() {
             Some(Self(address, 0))
         }
     }
-    openraft_010::declare_raft_types!(OwnRaft: D = Payload, R = (), Node = Zoned);
+    openraft_010::declare_raft_types!(Own: D = Payload, R = (), Node = Zoned);
     let (commands, ids) = (Coder::of::<Raw>(), Coder::of::<Raw>());
-    let own = Codec::<V010<OwnRaft>> { commands, ids, nodes: crate::traits::nodes() };
+    let own = Codec::<V010<Own>> { commands, ids, nodes: crate::traits::nodes() };
     let send = |zone| {
         let nodes = BTreeMap::from([(2, Zoned("a:1".into(), zone))]);
         let payload = EntryPayload::Membership(Membership::new(vec![[2].into()], nodes).unwrap());
         let entries = vec![Entry { log_id: id(2, 2, 0), payload }];
         let vote = Vote::new_committed(2, 2);
-        let request = AppendEntriesRequest::<OwnRaft> {
-            vote,
-            prev_log_id: None,
-            entries,
-            leader_commit: None,
-        };
+        let request =
+            AppendEntriesRequest::<Own> { vote, prev_log_id: None, entries, leader_commit: None };
         own.append(MessageType::APP, append(&request)).map(drop).map_err(|it| it.to_string())
     };
     send(0).unwrap();

@@ -1,6 +1,8 @@
 //! Builds commands from a recipe.
 
-use super::{Adjacent, Command, DEPTH_MAX, Id, RAW_JSON, Role, Tagged, Untagged};
+use super::types::{Adjacent, Command, Id, Role, Tagged, Untagged};
+use crate::format::tagged::read::RAW_JSON;
+use crate::format::tagged::tags::DEPTH_MAX;
 use raftwire::fuzzing::Choices;
 use serde_json::Value;
 
