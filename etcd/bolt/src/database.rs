@@ -333,7 +333,7 @@ impl Database {
 
     /// Marks the file as damaged, because its content is wrong.
     ///
-    /// Reads and commits go on. But [`Snapshot::reader`] fails, and so does [`verify`](Self::verify),
+    /// Reads and commits go on. But [`FileCopy`](crate::FileCopy) fails, and so does [`verify`](Self::verify),
     /// also after a restart. A commit of bbolt removes the mark.
     ///
     /// # Errors
