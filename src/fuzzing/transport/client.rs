@@ -209,7 +209,8 @@ impl Case {
         };
         let has_rest = matches!(framed, Ok(Some(len)) if len < body.len());
         let travels = |(group, message): &(GroupId, Message)| {
-            let may_wait = matches!(message.message_type, MessageType::APP | MessageType::PROP);
+            // Proposals, appends and the two types of `send_own` wait for their group.
+            let may_wait = matches!(message.message_type.0, 2 | 3 | 126 | 127);
             !message.head().is_link_heartbeat()
                 && (message.to == ME || self.has_groups)
                 && is_peer_type(message)

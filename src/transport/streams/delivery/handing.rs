@@ -160,7 +160,7 @@ impl<M: TransportMessage> Delivery<'_, M> {
         Some(class)
     }
 
-    /// Whether a message of `group` can be delivered now. Only appends and proposals ever wait.
+    /// Whether a message of `group` can be delivered now. Only appends, proposals and own messages ever wait.
     #[inline]
     fn is_group_ready(&self, group: GroupId, class: MessageClass, cx: &mut Context<'_>) -> bool {
         !class.is_bulk()
