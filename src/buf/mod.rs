@@ -57,7 +57,7 @@
 //! | a command that `Transport::send_own` borrows | always | The send queue needs the bytes after `send_own` has returned. A command in `Bytes` is not copied. |
 //! | a message whose group is not ready | always, twice | The message may wait for a long time, and would pin its block. Many pinned blocks make all streams copy their payloads. |
 //! | what is compressed, in `transport` | a batch from 128 B on, unless recent data has not shrunk | zstd copies it into its window at both ends, and the receiver takes it from there in pieces of 32 KiB. At that size, heartbeats save 96 B (test `short_input_saves_little`). Under 1 % of random bytes go this way. |
-//! | a received stored pack, in `transport` | what is read with its prefix, and a rest below 4 KiB | Only the prefix tells that a pack is stored. 100 waiting packs of 1 KiB take 7 reads instead of 100 (test `short_stored_packs_share_a_read_and_long_ones_take_one`). |
+//! | a received stored section, in `transport` | what is read with its prefix, and a rest below 4 KiB | Only the prefix tells that a section is stored. 100 waiting sections of 1 KiB take 7 reads instead of 100 (test `short_stored_sections_share_a_read_and_long_ones_take_one`). |
 //! | a received part of a snapshot | always, after its check | The receiver verifies the checksum of a whole part. The decoder then reads the parts as one stream, so the handler notices no broken connection. |
 //! | a compressed part of a snapshot | always, once at each end | zstd cannot work in place. The sender compresses each part separately into a `Vec`, because it may have to resend the part on a new connection. |
 //! | everything on a connection with TLS | always, at both ends | rustls encrypts and decrypts in its own buffers. |

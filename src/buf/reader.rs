@@ -8,7 +8,7 @@
 //!
 //! Two kinds of code handle untrusted bytes without a reader:
 //!
-//! - The parsers of HTTP, certificates and compressed packs use checked methods such as `get`, which cannot panic.
+//! - The parsers of HTTP, certificates and compressed sections use checked methods such as `get`, which cannot panic.
 //! - The owner of a buffer cuts and moves bytes with `advance`, `split_at`, `copy_within` and the like. These can panic,
 //!   and the lint does not cover them. So they get only counts of bytes that have arrived, such as a [`Span`] or an
 //!   `http::Step`. Never pass them a length that a peer has only announced.

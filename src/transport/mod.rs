@@ -252,12 +252,7 @@ pub use handler::snapshot_reader::SnapshotReader;
 #[cfg(feature = "prometheus")]
 pub use metrics::Metrics;
 pub use net::proxy::Proxies;
-#[doc(hidden)]
-pub use net::proxy::{Dialer, Purpose, Via};
 pub use net::socket::{BoxSocket, Dial, DialFuture, ResolveFuture, Socket, SocketOptions, TcpDial};
-#[cfg(feature = "compression")]
-#[doc(hidden)]
-pub use protocol::compression::Decompressor as Unpacker;
 pub use protocol::response::HttpResponse;
 #[cfg(feature = "secret")]
 pub use protocol::secret::Secret;

@@ -117,7 +117,7 @@ impl<R: RaftCrate> OldNetwork<R> {
 
     async fn send_after_dial(self: Arc<Self>, network: Network<R>, host: MemberId) {
         let transport = network.transport();
-        let _ = timeout(WAIT_MAX, transport.presumption_changed(host, None)).await;
+        let _ = timeout(WAIT_MAX, transport.presumed_old_changed(host, None)).await;
         while let Some(messages) = self.take_waiting(host) {
             let burst = transport.burst();
             for message in messages {

@@ -4,12 +4,11 @@
 
 use crate::MemberId;
 use crate::raftpb::Message;
+use crate::transport::net::proxy::Purpose;
 use crate::transport::peer::Peer;
 use crate::transport::peer::contact::dial_details;
 use crate::transport::report::call_error::{CallError, CallErrorKind, Texts};
-use crate::transport::{
-    ConnectionError, PeerUrl, Purpose, Transport, TransportConfig, TransportError,
-};
+use crate::transport::{ConnectionError, PeerUrl, Transport, TransportConfig, TransportError};
 use bytes::Bytes;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;

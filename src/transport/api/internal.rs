@@ -254,24 +254,3 @@ impl CallError {
         &self.texts.dial_details
     }
 }
-
-// The former names, which the adapters still use.
-pub use LazyTimer as Alarm;
-
-#[doc(hidden)]
-impl<M> Transport<M> {
-    pub fn circumstances(&self, peer: MemberId, error: &ConnectionError) -> String {
-        self.dial_details(peer, error)
-    }
-
-    pub async fn presumption_changed(&self, peer: MemberId, known: Option<bool>) -> Option<bool> {
-        self.presumed_old_changed(peer, known).await
-    }
-}
-
-#[doc(hidden)]
-impl CallError {
-    pub fn circumstances(&self) -> &str {
-        self.dial_details()
-    }
-}

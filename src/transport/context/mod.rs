@@ -13,6 +13,7 @@ pub(crate) mod slots;
 use crate::buf::Pool;
 use crate::error::Fault;
 use crate::transport::calls::{CallHandlers, Room};
+use crate::transport::net::proxy::Dialer;
 use crate::transport::peer::Peer;
 use crate::transport::peer::contact::Reporter;
 use crate::transport::peer::peers::Peers;
@@ -21,9 +22,7 @@ use crate::transport::report::drops::DropReason;
 use crate::transport::report::event::{LogDetails, Loudness};
 use crate::transport::report::stats::StreamCounters;
 use crate::transport::send::SendQueue;
-use crate::transport::{
-    ConnectionError, Dialer, Event, MessageHandler, PeerUrl, TcpDial, TransportConfig,
-};
+use crate::transport::{ConnectionError, Event, MessageHandler, PeerUrl, TcpDial, TransportConfig};
 use pacer::Pacer;
 use parted_snapshots::PartedSnapshots;
 use slots::ConnectionSlots;

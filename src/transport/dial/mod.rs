@@ -7,13 +7,12 @@ pub(crate) mod probe;
 use crate::MemberId;
 use crate::transport::context::TaskContext;
 use crate::transport::net::client::HttpClient;
+use crate::transport::net::proxy::Purpose;
 use crate::transport::peer::Peer;
 use crate::transport::peer::contact::Finding;
 use crate::transport::protocol::identity::Process;
 use crate::transport::settings::cleartext::refusal;
-use crate::transport::{
-    BoxSocket, Cleartext, ConnectionError, Event, PeerUrl, Purpose, TransportError,
-};
+use crate::transport::{BoxSocket, Cleartext, ConnectionError, Event, PeerUrl, TransportError};
 use std::io;
 use std::pin::pin;
 use std::time::Duration;

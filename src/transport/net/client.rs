@@ -5,10 +5,11 @@
 use super::names::HostName;
 use super::socket::write_all;
 use crate::http::{Body, HeadLimits, ResponseHead, Step};
+use crate::transport::net::proxy::Via;
 use crate::transport::protocol::identity::{CLUSTER_ID, GREETING};
 use crate::transport::protocol::reported_identity::ReportedIdentity;
 use crate::transport::protocol::snapshot_part::SNAPSHOT;
-use crate::transport::{BoxSocket, ConnectionError, Via, lock};
+use crate::transport::{BoxSocket, ConnectionError, lock};
 use bytes::{Buf, BytesMut};
 use std::borrow::Cow;
 use std::future::poll_fn;

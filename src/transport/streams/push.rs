@@ -8,12 +8,13 @@
 
 use super::outgoing::Outgoing;
 use crate::transport::context::TaskContext;
+use crate::transport::net::proxy::Purpose;
 use crate::transport::peer::Peer;
 use crate::transport::peer::contact::Claim;
 use crate::transport::protocol::identity::{Process, reads_short_frames};
 use crate::transport::protocol::request::push_request;
 use crate::transport::send::StreamFraming;
-use crate::transport::{BoxSocket, ConnectionError, Purpose, StreamKind, TransportMessage};
+use crate::transport::{BoxSocket, ConnectionError, StreamKind, TransportMessage};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;

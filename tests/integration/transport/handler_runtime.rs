@@ -2,9 +2,10 @@
 
 use super::support::*;
 use super::tcp::pair_over_tcp;
+use raftwire::transport::internal::Dialer;
 use raftwire::transport::{
-    BoxSocket, Dialer, Driver, HttpHandler, HttpRequest, HttpResponse, ResponseFuture,
-    SocketOptions, TcpDial,
+    BoxSocket, Driver, HttpHandler, HttpRequest, HttpResponse, ResponseFuture, SocketOptions,
+    TcpDial,
 };
 use raftwire_testkit::authority::Authority;
 use std::sync::mpsc::channel;

@@ -6,7 +6,7 @@
 use super::target::Target;
 use crate::wire::release::Release;
 use raftwire::transport::StreamKind;
-use raftwire::transport::internal::Alarm;
+use raftwire::transport::internal::LazyTimer;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -34,7 +34,7 @@ pub(crate) struct Deadline {
     /// The time of the last progress.
     since: Instant,
     queue: Queue,
-    alarm: Alarm,
+    timer: LazyTimer,
 }
 
 /// Whether the requests still wait in the transport's queue.
@@ -53,8 +53,8 @@ impl Deadline {
     pub(crate) fn new<R: Release>(target: &Target<R>, timeout: Duration) -> Self {
         let doubled = timeout.saturating_mul(1 << target.timeouts.load(Relaxed).min(16));
         let timeout = doubled.min(DOUBLED_MAX).max(timeout);
-        let (since, alarm) = (Instant::now(), Alarm::default());
-        Self { timeout, heartbeat_interval: None, since, queue: Queue::NotChecked, alarm }
+        let (since, timer) = (Instant::now(), LazyTimer::default());
+        Self { timeout, heartbeat_interval: None, since, queue: Queue::NotChecked, timer }
     }
 
     /// Creates the deadline of a heartbeat. It follows the round trip, and is at least `interval`.
@@ -99,7 +99,7 @@ impl Deadline {
                 allowed.min(CHECK_PERIOD)
             };
             let Some(due) = self.since.checked_add(wait) else { return Poll::Pending };
-            ready!(self.alarm.poll(due, cx));
+            ready!(self.timer.poll(due, cx));
             if self.was_under_way(target, is_large) {
                 self.since = Instant::now();
             } else if wait == allowed {

@@ -6,7 +6,7 @@ use crate::host::calls::Kind;
 use crate::wire::Codec;
 use crate::wire::release::Release;
 use raftwire::raftpb::Message;
-use raftwire::transport::internal::Alarm;
+use raftwire::transport::internal::LazyTimer;
 use raftwire::transport::{SentSnapshot, SnapshotBody};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -35,15 +35,15 @@ impl<R: Release> Target<R> {
         let sent = CancelOnDrop(sent.map_err(explain)?);
         let confirmed =
             || async { sent.0.outcome().await.map_err(|error| self.unreachable(error)) };
-        let (within, mut alarm) =
-            (within.clamp(ANSWER_TIME_MIN, ANSWER_TIME_MAX), Alarm::default());
+        let (within, mut timer) =
+            (within.clamp(ANSWER_TIME_MIN, ANSWER_TIME_MAX), LazyTimer::default());
         let answer = tokio::select! {
             biased;
             outcome = confirmed() => {
                 outcome?;
-                call.answer(&mut alarm, Some(Instant::now() + within)).await
+                call.answer(&mut timer, Some(Instant::now() + within)).await
             }
-            answer = call.answer(&mut alarm, None) => answer,
+            answer = call.answer(&mut timer, None) => answer,
         };
         let answer = self.read_answer(answer.ok_or_else(|| self.timed_out(within))?, read)?;
         if !is_refusal(&answer) {

@@ -53,7 +53,7 @@ impl<N: Send + 'static> Switch<N> {
 
     async fn change<R: Release>(&mut self, target: &Target<R>) -> Result<(), RpcFailure<R::Id>> {
         let host = &target.local.host;
-        if host.transport.presumption_changed(target.member, None).await != Some(true) {
+        if host.transport.presumed_old_changed(target.member, None).await != Some(true) {
             (self.creating, self.old) = (JoinSet::new(), None);
             return Ok(());
         }
@@ -114,7 +114,7 @@ impl<R: Release> Target<R> {
         let (transport, member) = (self.local.host.transport.clone(), self.member);
         let node = self.node.clone();
         async move {
-            transport.presumption_changed(member, Some(was_old)).await;
+            transport.presumed_old_changed(member, Some(was_old)).await;
             let network = if was_old { "the old network" } else { "raftwire" };
             RpcFailure::Broken(format!("node {node}: it has left {network}"))
         }

@@ -13,7 +13,7 @@ use crate::wire::votes::VoteAnswer;
 use crate::wire::{self, Codec};
 use raftwire::raftpb::Message;
 use raftwire::transport::SendError;
-use raftwire::transport::internal::Alarm;
+use raftwire::transport::internal::LazyTimer;
 use raftwire::{GroupId, MemberId};
 use std::fmt::{self, Display};
 use std::sync::Arc;
@@ -130,7 +130,7 @@ impl<R: Release> Target<R> {
         within: Duration,
         read: impl FnOnce(&Codec<R>, &Message) -> Result<T, BoxError>,
     ) -> Result<T, RpcFailure<R::Id>> {
-        self.call_with(&mut Alarm::default(), request, within, read).await
+        self.call_with(&mut LazyTimer::default(), request, within, read).await
     }
 
     /// Asks for the node's vote. `vote` is that of this candidate, or `None` for a pre-vote.
@@ -148,14 +148,14 @@ impl<R: Release> Target<R> {
     /// Does what [`call`](Self::call) does, with a timer that the caller keeps.
     pub(crate) async fn call_with<T>(
         &self,
-        alarm: &mut Alarm,
+        timer: &mut LazyTimer,
         request: Result<Message, BoxError>,
         within: Duration,
         read: impl FnOnce(&Codec<R>, &Message) -> Result<T, BoxError>,
     ) -> Result<T, RpcFailure<R::Id>> {
         let call = self.local.calls.open(self.member, Kind::Request);
         self.send(&call, request.map_err(|error| self.unreachable(error))?)?;
-        let answer = call.answer(alarm, Instant::now().checked_add(within)).await;
+        let answer = call.answer(timer, Instant::now().checked_add(within)).await;
         self.read_answer(answer.ok_or_else(|| self.timed_out(within))?, read)
     }
 

@@ -138,7 +138,7 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
             && self.may_be_old(host)
             && self.local.dial(leader, host).is_ok()
         {
-            let known = self.local.host.transport.presumption_changed(host, None);
+            let known = self.local.host.transport.presumed_old_changed(host, None);
             let _ = Box::pin(timeout(DIAL_WAIT_MAX, known)).await;
         }
     }
@@ -165,7 +165,7 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
             NameTooLong | RequestTooLarge { .. } | Stopped | Unsupported => {
                 Failure::Final(failed(false))
             }
-            _ => Failure::Retryable(failed(false).followed_by(error.circumstances())),
+            _ => Failure::Retryable(failed(false).followed_by(error.dial_details())),
         }
     }
 

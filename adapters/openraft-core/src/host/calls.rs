@@ -5,7 +5,7 @@
 use crate::mutex::lock;
 use raftwire::MemberId;
 use raftwire::raftpb::{Message, MessageType};
-use raftwire::transport::internal::Alarm;
+use raftwire::transport::internal::LazyTimer;
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
@@ -149,11 +149,11 @@ impl Call {
     /// Waits for [the next answer](Self::poll_answer). Returns `None` once `due` has passed.
     pub(crate) async fn answer(
         &self,
-        alarm: &mut Alarm,
+        timer: &mut LazyTimer,
         due: Option<Instant>,
     ) -> Option<Option<Message>> {
         poll_fn(|cx| match (self.poll_answer(cx), due) {
-            (Poll::Pending, Some(due)) => alarm.poll(due, cx).map(|()| None),
+            (Poll::Pending, Some(due)) => timer.poll(due, cx).map(|()| None),
             (answer, _) => answer.map(Some),
         })
         .await

@@ -66,7 +66,7 @@ impl MessageHandler<Message> for Fallback {
     fn event(&self, event: &Event<'_>) {
         match event {
             Event::NotPosted { peer, error, .. } => {
-                let text = format!("{error}{}", self.transport.circumstances(*peer, error));
+                let text = format!("{error}{}", self.transport.dial_details(*peer, error));
                 let mut errors = lock(&self.errors);
                 // Strangers come and go.
                 errors.retain(|known, _| self.transport.peer(*known).is_some());

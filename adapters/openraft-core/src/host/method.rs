@@ -35,7 +35,7 @@ impl<Q, A> Method<Q, A> {
     fn decode(&self, node: &impl Display, answer: Result<Bytes, CallError>) -> Result<A, Error> {
         let answer = answer.map_err(|it| {
             Error::new(ErrorKind::of_call(&it.kind), node, self.named(&it.kind), it.may_have_run)
-                .followed_by(it.circumstances())
+                .followed_by(it.dial_details())
         })?;
         (self.answer.decode)(answer).map_err(|it| {
             Error::failed(node, self.named(format_args!("cannot decode the answer: {it}")))

@@ -21,7 +21,7 @@ use openraft_010::raft::{AppendEntriesRequest, AppendResult};
 use openraft_010::type_config::alias::LogIdOf;
 use openraft_010::{RPCTypes, RaftTypeConfig};
 use raftwire::raftpb::MessageType;
-use raftwire::transport::internal::Alarm;
+use raftwire::transport::internal::LazyTimer;
 use std::task::{Context, Poll, ready};
 use tokio::time::Instant;
 
@@ -44,7 +44,7 @@ pub(crate) struct Appends<'a, C: RaftTypes, S> {
     /// A request that only announces a new commit index, and its deadline.
     /// The request is held back, because the next append may carry that index too.
     notice: Option<(AppendEntriesRequest<C>, Instant)>,
-    notice_alarm: Alarm,
+    notice_timer: LazyTimer,
     pacer: NoticePacer,
     straggler: Straggler,
     /// Whether the last request had the newest entries and was sent without delay. A follower with a backlog is not deferred.
@@ -75,7 +75,7 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
             first_end: None,
             withheld: None,
             notice: None,
-            notice_alarm: Alarm::default(),
+            notice_timer: LazyTimer::default(),
             pacer: NoticePacer::default(),
             straggler: Straggler::default(),
             has_caught_up: false,
@@ -158,7 +158,7 @@ impl<'a, C: RaftTypes, S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin 
             }
         }
 
-        let notice = self.notice.take_if(|(_, due)| self.notice_alarm.poll(*due, cx).is_ready());
+        let notice = self.notice.take_if(|(_, due)| self.notice_timer.poll(*due, cx).is_ready());
         notice.map(|(notice, _)| notice)
     }
 

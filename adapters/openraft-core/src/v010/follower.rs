@@ -16,7 +16,7 @@ use openraft_010::storage::RaftStateMachine;
 use raftwire::MemberId;
 use raftwire::buf::Charge;
 use raftwire::raftpb::{Message, MessageType};
-use raftwire::transport::internal::Alarm;
+use raftwire::transport::internal::LazyTimer;
 use std::collections::{HashMap, VecDeque};
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
@@ -98,13 +98,13 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> Follower<C, S> {
         mut requests: mpsc::Receiver<Queued<C>>,
     ) {
         let Self { local, raft, .. } = &*self;
-        let (mut alarm, mut idle_since) = (Alarm::default(), None);
+        let (mut timer, mut idle_since) = (LazyTimer::default(), None);
         let requests = stream::poll_fn(move |cx| {
             if let Poll::Ready(next) = requests.poll_recv(cx) {
                 idle_since = None;
                 return Poll::Ready(next);
             }
-            ready!(alarm.poll(*idle_since.get_or_insert_with(Instant::now) + IDLE, cx));
+            ready!(timer.poll(*idle_since.get_or_insert_with(Instant::now) + IDLE, cx));
             requests.close();
             requests.poll_recv(cx)
         });

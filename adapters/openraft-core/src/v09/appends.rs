@@ -17,7 +17,7 @@ use crate::wire::append::{Append, Outcome};
 use openraft_09::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft_09::{LogId, Vote};
 use raftwire::raftpb::MessageType;
-use raftwire::transport::internal::Alarm;
+use raftwire::transport::internal::LazyTimer;
 use std::future::poll_fn;
 use std::task::{Poll, ready};
 use std::time::Duration;
@@ -47,7 +47,7 @@ pub(crate) struct Appends<C: RaftTypes> {
     notices: Notices<C>,
     straggler: Straggler,
     /// The timer for the deadline of each call.
-    alarm: Alarm,
+    timer: LazyTimer,
     pub(crate) pause: Pause,
 }
 
@@ -64,8 +64,8 @@ struct Transfer<C: RaftTypes> {
 
 impl<C: RaftTypes> Appends<C> {
     pub(crate) fn new(notices: Notices<C>) -> Self {
-        let (straggler, alarm, pause) = Default::default();
-        Self { transfer: None, notices, straggler, alarm, pause }
+        let (straggler, timer, pause) = Default::default();
+        Self { transfer: None, notices, straggler, timer, pause }
     }
 
     /// Forgets the entries that are on their way, because another network takes over.
@@ -134,7 +134,7 @@ impl<C: RaftTypes> Appends<C> {
             accepted: None,
             is_quick: false,
         });
-        let outcome = transfer.proceed(target, request, &mut self.alarm, began, within).await;
+        let outcome = transfer.proceed(target, request, &mut self.timer, began, within).await;
         if !matches!(outcome, Ok(Some(Outcome::Accepted(_)) | None)) {
             self.transfer = None;
         }
@@ -167,7 +167,7 @@ impl<C: RaftTypes> Appends<C> {
         request: &AppendEntriesRequest<C>,
         within: Duration,
     ) -> Result<Outcome<V09<C>>, RpcFailure<C::NodeId>> {
-        let outcome = heartbeat(target, request, &mut self.alarm, within).await;
+        let outcome = heartbeat(target, request, &mut self.timer, within).await;
         if let Err(RpcFailure::Unreachable(_) | RpcFailure::Refused(_)) = outcome {
             self.pause.end();
         }
@@ -184,7 +184,7 @@ impl<C: RaftTypes> Transfer<C> {
         &mut self,
         target: &Target<V09<C>>,
         request: &AppendEntriesRequest<C>,
-        alarm: &mut Alarm,
+        timer: &mut LazyTimer,
         began: Instant,
         within: Duration,
     ) -> Result<Option<Outcome<V09<C>>>, RpcFailure<C::NodeId>> {
@@ -200,7 +200,7 @@ impl<C: RaftTypes> Transfer<C> {
         if let Err(RpcFailure::Broken(_)) = sent {
             // The queue is full. After an error openraft would call again at once, and send no heartbeat.
             let both =
-                async { tokio::join!(heartbeat(target, request, alarm, within), sleep(within)) };
+                async { tokio::join!(heartbeat(target, request, timer, within), sleep(within)) };
             return match Box::pin(both).await.0? {
                 Outcome::Accepted(None) => sent.map(|()| None),
                 outcome => Ok(Some(outcome)),
@@ -210,16 +210,17 @@ impl<C: RaftTypes> Transfer<C> {
         let is_large = is_new && self.window.bytes() >= LARGE_BYTES;
         if is_large
             && std::mem::take(&mut self.is_quick)
-            && let Some(refusal) = self.answers(target, alarm, now.checked_add(within / 4)).await?
+            && let Some(refusal) = self.answers(target, timer, now.checked_add(within / 4)).await?
         {
             return Ok(Some(refusal));
         }
         let needs_heartbeat = !is_new || self.window.bytes() >= LARGE_BYTES;
-        let answers = self.answers(target, alarm, now.checked_add(within));
+        let answers = self.answers(target, timer, now.checked_add(within));
         let (refusal, confirmed) = if needs_heartbeat {
             let both = async {
-                let (alarm, within) = (&mut Alarm::default(), within.saturating_sub(now.elapsed()));
-                let confirmed = async { Ok(heartbeat(target, request, alarm, within).await) };
+                let (timer, within) =
+                    (&mut LazyTimer::default(), within.saturating_sub(now.elapsed()));
+                let confirmed = async { Ok(heartbeat(target, request, timer, within).await) };
                 // An error does not wait for the heartbeat.
                 tokio::try_join!(answers, confirmed)
             };
@@ -273,7 +274,7 @@ impl<C: RaftTypes> Transfer<C> {
     fn answers(
         &mut self,
         target: &Target<V09<C>>,
-        alarm: &mut Alarm,
+        timer: &mut LazyTimer,
         due: Option<Instant>,
     ) -> impl Future<Output = Result<Option<Outcome<V09<C>>>, RpcFailure<C::NodeId>>> {
         poll_fn(move |cx| {
@@ -282,7 +283,7 @@ impl<C: RaftTypes> Transfer<C> {
                     Poll::Ready(Outcome::Accepted(last)) => self.accepted = last,
                     Poll::Ready(refusal) => return Poll::Ready(Ok(Some(refusal))),
                     Poll::Pending => {
-                        ready!(due.map_or(Poll::Pending, |due| alarm.poll(due, cx)));
+                        ready!(due.map_or(Poll::Pending, |due| timer.poll(due, cx)));
                         break;
                     }
                 }
@@ -319,12 +320,12 @@ async fn already_held<C: RaftTypes>(
 async fn heartbeat<C: RaftTypes>(
     target: &Target<V09<C>>,
     request: &AppendEntriesRequest<C>,
-    alarm: &mut Alarm,
+    timer: &mut LazyTimer,
     within: Duration,
 ) -> Result<Outcome<V09<C>>, RpcFailure<C::NodeId>> {
     let encoded = target.local.encode_append(MessageType::HEARTBEAT, without_entries(request));
     let message = encoded.map(|it| it.message);
-    match target.call_with(alarm, message, within, Codec::read_append_answer).await?.1 {
+    match target.call_with(timer, message, within, Codec::read_append_answer).await?.1 {
         Outcome::Accepted(last) if last != request.prev_log_id => Err(target.broken(MISFIT)),
         outcome => Ok(outcome),
     }

@@ -11,9 +11,8 @@ use hyper::header::{self, HeaderValue};
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use raftwire::tls::Tls;
-use raftwire::transport::{
-    BoxSocket, Dialer, PeerUrl, Proxies, Purpose, SocketOptions, TcpDial, Via,
-};
+use raftwire::transport::internal::{Dialer, Purpose, Via};
+use raftwire::transport::{BoxSocket, PeerUrl, Proxies, SocketOptions, TcpDial};
 use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use bytes::{Buf, BytesMut};
 use raftwire::http::{Body, HeadLimits, ResponseHead, Step};
 use raftwire::raftpb::{Message, Wire};
-use raftwire::transport::Unpacker;
+use raftwire::transport::internal::Decompressor;
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ pub(super) struct Tap {
     /// `None` until the head of the response is complete.
     body: Option<Body>,
     /// Set if the stream is compressed.
-    unpacker: Option<Unpacker>,
+    unpacker: Option<Decompressor>,
     frames: BytesMut,
 }
 
@@ -59,7 +59,8 @@ impl Tap {
                 ResponseHead::parse(&self.response, &HeadLimits::default()).unwrap()
         {
             self.response.advance(length);
-            self.unpacker = head.headers.get("X-Raftwire-Compression").map(|_| Unpacker::default());
+            self.unpacker =
+                head.headers.get("X-Raftwire-Compression").map(|_| Decompressor::default());
             self.body = Some(if head.status == 200 { Body::chunked() } else { Body::none() });
         }
         let Some(body) = &mut self.body else { return };
