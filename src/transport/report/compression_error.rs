@@ -25,12 +25,12 @@ pub enum CompressionError {
 impl fmt::Display for CompressionError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::UnknownKind => "a pack has an unknown kind",
-            Self::Length => "a pack is empty or too long",
-            Self::Expansion => "a pack expands to more than 128 KiB",
+            Self::UnknownKind => "a section has an unknown kind",
+            Self::Length => "a section is empty or too long",
+            Self::Expansion => "a section expands to more than 128 KiB",
             Self::FrameEnded => "the frame of Zstandard has ended",
             Self::Zstandard(text) => text,
-            Self::Truncated => "the body ends within a pack or a message",
+            Self::Truncated => "the body ends within a section or a message",
         })
     }
 }

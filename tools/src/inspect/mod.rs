@@ -156,7 +156,7 @@ struct Inspector<'a, W> {
     request: Option<StreamRequest>,
     unframer: Unframer,
     /// Created when a compressed stream begins.
-    unpacker: Option<Decompressor>,
+    decompressor: Option<Decompressor>,
     /// The first bytes of the stream.
     start: Vec<u8>,
     /// The positions in the file of the bytes in `start` that wait until the stream is known.
@@ -184,7 +184,7 @@ impl<'a, W: Write> Inspector<'a, W> {
             options,
             request,
             unframer: Unframer::new(),
-            unpacker: None,
+            decompressor: None,
             start: Vec::new(),
             held_offsets: Vec::new(),
             stream: None,
@@ -259,7 +259,7 @@ impl<'a, W: Write> Inspector<'a, W> {
                 let step = self.unframer.step(rest)?;
                 let data_offset = self.unframer.file_offset() - step.data.len() as u64;
                 if self.unframer.is_packed() {
-                    self.unpack(step.data)?;
+                    self.decompress(step.data)?;
                 } else {
                     self.accept(step.data, data_offset)?;
                 }
@@ -270,15 +270,15 @@ impl<'a, W: Write> Inspector<'a, W> {
         }
     }
 
-    /// Decodes the contents of packs. Their frames have no position in the file.
-    fn unpack(&mut self, mut packs: &[u8]) -> Result<(), Error> {
-        let mut unpacker = self.unpacker.take().unwrap_or_default();
+    /// Decodes the contents of sections. Their frames have no position in the file.
+    fn decompress(&mut self, mut sections: &[u8]) -> Result<(), Error> {
+        let mut decompressor = self.decompressor.take().unwrap_or_default();
         let end = self.unframer.file_offset();
-        let invalid = |why| Error::Unpack { why, end };
-        while let plain @ [_, ..] = unpacker.next(&mut packs, usize::MAX).map_err(invalid)? {
+        let invalid = |why| Error::Decompress { why, end };
+        while let plain @ [_, ..] = decompressor.next(&mut sections, usize::MAX).map_err(invalid)? {
             self.accept(plain, 0)?;
         }
-        self.unpacker = Some(unpacker);
+        self.decompressor = Some(decompressor);
         Ok(())
     }
 
@@ -384,9 +384,13 @@ impl<'a, W: Write> Inspector<'a, W> {
             return Err(Error::Truncated { offset: self.stream_bytes });
         }
         self.unframer.finish()?;
-        if self.unpacker.as_ref().is_some_and(|unpacker| !unpacker.is_between_sections()) {
+        if self
+            .decompressor
+            .as_ref()
+            .is_some_and(|decompressor| !decompressor.is_between_sections())
+        {
             let end = self.unframer.file_offset();
-            return Err(Error::Unpack { why: CompressionError::Truncated, end });
+            return Err(Error::Decompress { why: CompressionError::Truncated, end });
         }
         Ok(())
     }
@@ -404,7 +408,7 @@ enum Error {
     #[error(transparent)]
     Unframe(#[from] UnframeError),
     #[error("invalid compressed stream: {why}, before byte {end} of the file")]
-    Unpack { why: CompressionError, end: u64 },
+    Decompress { why: CompressionError, end: u64 },
     #[error("{}", decode_error(.0))]
     Decode(#[from] DecodeError),
     #[error("{error}; the stream begins like the other kind, so try --stream {}", likely.name())]
@@ -461,7 +465,7 @@ impl Error {
             },
             Self::Decode(error) if error.fault() == Fault::Local => 2,
             Self::Unframe(_)
-            | Self::Unpack { .. }
+            | Self::Decompress { .. }
             | Self::Decode(_)
             | Self::OtherStream { .. }
             | Self::Foreign(_)

@@ -270,10 +270,10 @@ fn names_other_files_and_the_way_to_a_stream() {
 }
 
 /// Returns how many frames a compressed stream has, if it is read in two pieces.
-fn frames(packs: &[u8], cut: usize) -> Result<usize, String> {
+fn frames(sections: &[u8], cut: usize) -> Result<usize, String> {
     let head = "HTTP/1.1 200 OK\r\nX-Raftwire-Compression: zstd\r\nTransfer-Encoding: chunked";
-    let start = format!("{head}\r\n\r\n{:x}\r\n", packs.len());
-    let file = [start.as_bytes(), packs, b"\r\n0\r\n\r\n"].concat();
+    let start = format!("{head}\r\n\r\n{:x}\r\n", sections.len());
+    let file = [start.as_bytes(), sections, b"\r\n0\r\n\r\n"].concat();
     let (first, second) = file.split_at(start.len() + cut);
     let mut out = Vec::new();
     let printer = Printer::new(&mut out, Format::Json, 0, false);
@@ -286,8 +286,8 @@ fn frames(packs: &[u8], cut: usize) -> Result<usize, String> {
 #[test]
 fn reads_a_compressed_stream() {
     // The example of `docs/wire.md`.
-    let packs = b"\0\0\0\0\x01\0\x01\0\0\0\x0a\x28\xb5\x2f\xfd\0\x40\x1a\0\0\0";
-    (0..=packs.len()).for_each(|cut| assert_eq!(frames(packs, cut), Ok(4)));
-    assert!(frames(&packs[..12], 0).unwrap_err().contains("ends within a pack"));
+    let sections = b"\0\0\0\0\x01\0\x01\0\0\0\x0a\x28\xb5\x2f\xfd\0\x40\x1a\0\0\0";
+    (0..=sections.len()).for_each(|cut| assert_eq!(frames(sections, cut), Ok(4)));
+    assert!(frames(&sections[..12], 0).unwrap_err().contains("ends within a section"));
     assert!(frames(b"\x07\0\0\0\x01", 0).unwrap_err().contains("unknown kind"));
 }

@@ -61,7 +61,7 @@ impl Unframer {
         self.is_framed
     }
 
-    /// Whether the response has announced compression. Its body then consists of packs.
+    /// Whether the response has announced compression. Its body then consists of sections.
     pub(super) fn is_packed(&self) -> bool {
         self.is_packed
     }

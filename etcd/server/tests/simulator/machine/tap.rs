@@ -25,14 +25,14 @@ pub(super) struct Tap {
     /// `None` until the head of the response is complete.
     body: Option<Body>,
     /// Set if the stream is compressed.
-    unpacker: Option<Decompressor>,
+    decompressor: Option<Decompressor>,
     frames: BytesMut,
 }
 
 impl Tap {
     pub(super) fn new(observer: Arc<dyn Observer>) -> Self {
         let (request, response, frames) = Default::default();
-        Self { observer, request, response, body: None, unpacker: None, frames }
+        Self { observer, request, response, body: None, decompressor: None, frames }
     }
 
     pub(super) fn read(&mut self, bytes: &[u8]) {
@@ -59,7 +59,7 @@ impl Tap {
                 ResponseHead::parse(&self.response, &HeadLimits::default()).unwrap()
         {
             self.response.advance(length);
-            self.unpacker =
+            self.decompressor =
                 head.headers.get("X-Raftwire-Compression").map(|_| Decompressor::default());
             self.body = Some(if head.status == 200 { Body::chunked() } else { Body::none() });
         }
@@ -69,12 +69,14 @@ impl Tap {
                 Some(Step::Framing(count)) => self.response.advance(count),
                 Some(Step::Payload(count)) => {
                     let payload = self.response.split_to(count);
-                    let Some(unpacker) = &mut self.unpacker else {
+                    let Some(decompressor) = &mut self.decompressor else {
                         self.frames.extend_from_slice(&payload);
                         continue;
                     };
-                    let mut packs = &payload[..];
-                    while let plain @ [_, ..] = unpacker.next(&mut packs, usize::MAX).unwrap() {
+                    let mut sections = &payload[..];
+                    while let plain @ [_, ..] =
+                        decompressor.next(&mut sections, usize::MAX).unwrap()
+                    {
                         self.frames.extend_from_slice(plain);
                     }
                 }
