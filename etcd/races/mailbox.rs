@@ -6,7 +6,6 @@ mod explore;
 
 use super::{ClientRequest, Input, Mailbox, ProposeOptions, Queues, RECEIVED_BYTES_MAX};
 use crate::state_machine::tests::Tally;
-use crate::trace::Recorder;
 use bytes::Bytes;
 use raftwire::raftpb::Message;
 use shuttle::future::block_on;
@@ -18,9 +17,9 @@ const ROOM: usize = 1;
 
 /// Runs `test` with a new mailbox for each schedule.
 fn explore(test: impl Fn(&Mailbox<Tally>) + Send + Sync + 'static) {
-    let member = std::sync::Mutex::new(super::tests::member());
+    let core = std::sync::Mutex::new(super::tests::core());
     explore::explore(move || {
-        let mailbox = Mailbox::new(&member.lock().unwrap());
+        let mailbox = Mailbox::new(&core.lock().unwrap());
         test(&mailbox);
     });
 }

@@ -1,4 +1,4 @@
-//! Compares the code of the tutorial with the source, and runs the commands that they show.
+//! Compares the code of the tutorial with the source, and runs the commands that it shows.
 
 use raftwire_testkit::port::ReservedPort;
 use raftwire_testkit::process::{self, Killed};

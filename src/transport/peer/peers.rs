@@ -232,6 +232,7 @@ impl Peers {
         }
         members.insert(Peer::new(id, urls, config, self.detection.clone()));
         drop(members);
+        self.unknown_receivers.silence(id);
         unused.inspect(|unused| unused.close(Close::AtOnce));
     }
 

@@ -1,6 +1,6 @@
 //! Responses, written as Go's HTTP server writes them.
 //!
-//! `connections/accept` chooses the response, and sends it.
+//! `accept` chooses the response, and sends it.
 
 use super::identity::{
     CALL_BYTES_MAX, CALLS_PROTOCOL, CLUSTER_ID, COMPRESSION, DIALECT, DUPLEX_PROTOCOL, Identity,

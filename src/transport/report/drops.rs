@@ -89,8 +89,11 @@ impl Drops {
     }
 }
 
-/// How many ids [`UnknownReceivers`] remembers. Any message can name a new one.
+/// How many former members [`UnknownReceivers`] remembers.
 const SILENCED_MAX: usize = 4096;
+
+/// How many members get a warning. A raft may answer any sender, so peers could otherwise flood the log.
+const WARNED_MAX: usize = 16;
 
 /// Warns once for each member that gets a message although the embedder has never added it.
 #[derive(Debug, Default)]
@@ -98,23 +101,24 @@ pub(crate) struct UnknownReceivers {
     #[cfg_attr(not(feature = "tracing"), expect(dead_code, reason = "there is no log"))]
     names: MemberNames,
     silenced: Mutex<HashSet<MemberId>>,
+    warned: Mutex<HashSet<MemberId>>,
 }
 
 impl UnknownReceivers {
     pub(crate) fn new(names: MemberNames) -> Self {
-        Self { names, silenced: Mutex::default() }
+        Self { names, silenced: Mutex::default(), warned: Mutex::default() }
     }
 
-    /// Prevents later warnings about `member`. Returns whether one was still due.
-    pub(crate) fn silence(&self, member: MemberId) -> bool {
-        let mut silenced = lock(&self.silenced);
-        silenced.len() < SILENCED_MAX && silenced.insert(member)
+    /// Prevents later warnings about `member`.
+    pub(crate) fn silence(&self, member: MemberId) {
+        insert_new(&self.silenced, member, SILENCED_MAX);
     }
 
     /// Returns the error for a message to `member`.
     #[cold]
     pub(crate) fn refuse(&self, member: MemberId) -> SendError {
-        if self.silence(member) {
+        let is_silenced = lock(&self.silenced).contains(&member);
+        if !is_silenced && insert_new(&self.warned, member, WARNED_MAX) {
             #[cfg(feature = "tracing")]
             tracing::warn!(
                 peer = %self.names.of(member),
@@ -123,6 +127,12 @@ impl UnknownReceivers {
         }
         SendError::UnknownPeer
     }
+}
+
+/// Adds `member` unless the set has it or is full. Returns whether it was added.
+fn insert_new(set: &Mutex<HashSet<MemberId>>, member: MemberId, len_max: usize) -> bool {
+    let mut set = lock(set);
+    set.len() < len_max && set.insert(member)
 }
 
 #[cfg(test)]

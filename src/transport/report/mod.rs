@@ -17,7 +17,23 @@ pub(crate) mod snapshot_counters;
 pub(crate) mod stats;
 pub(crate) mod status;
 
-/// Returns a text that tells the causes of failures apart. It has no digits, because times and sizes vary within one cause.
+/// Returns a text that tells the causes of failures apart. It has no numbers, because times, sizes and ids vary within one cause.
 pub(crate) fn cause_of(error: impl ToString) -> String {
-    error.to_string().replace(|char: char| char.is_ascii_digit(), "")
+    let text = error.to_string();
+    let words = text.split(|it: char| !it.is_alphanumeric());
+    // Member ids are in hex.
+    let words = words.filter(|word| !word.chars().all(|it| it.is_ascii_hexdigit()));
+    words.flat_map(str::chars).filter(|it| !it.is_ascii_digit()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cause_ignores_times_and_ids() {
+        let cause = cause_of("member 8e9e05c5: silent for 25ms");
+        assert_eq!(cause, cause_of("member fa2: silent for 1000ms"));
+        assert_ne!(cause, cause_of("member 8e9e05c5: cut for 25ms"));
+    }
 }

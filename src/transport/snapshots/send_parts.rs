@@ -199,7 +199,7 @@ impl<M: TransportMessage> Sender<'_, M> {
         // The first part is answered before the second leaves. So a peer that refuses the snapshot gets little of it.
         self.window = self.window.min(1);
         let mut written = 0;
-        // By then a peer that cannot be told to wait has given up.
+        // After this time, a peer that cannot be told to wait has given up.
         let stall_max = self.target.context.config.timeouts.snapshot_pause_max();
         loop {
             let has_end = self.unanswered.back().is_some_and(|part| part.bytes.is_empty());

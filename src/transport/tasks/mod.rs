@@ -1,4 +1,4 @@
-//! Starts and ends the tasks of a transport. The earlier folders have their work.
+//! Starts and ends the tasks of a transport.
 
 pub(crate) mod driver;
 pub(crate) mod resting;

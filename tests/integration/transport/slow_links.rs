@@ -105,7 +105,7 @@ async fn a_large_call_takes_the_time_of_the_link() {
 
 #[tokio::test(start_paused = true)]
 async fn a_connection_that_dies_within_a_message_ends_soon() {
-    // Only the connection of the message dies. The way of the progress reports still works.
+    // Only the connection of the message dies. The connection that carries the progress reports still works.
     for (sent, dialer) in [(append(10, &[BYTES]), 1), (proposal(BYTES), 0)] {
         let ([one, _two], proxies) = slow_pair(|_| {}).await;
         one.transport.send(&sent).unwrap();

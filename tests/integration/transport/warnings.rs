@@ -98,6 +98,9 @@ async fn warns_once_about_messages_to_a_member_that_was_never_added() {
     log.assert_count("never added", 2);
     log.assert_count("call set_peer or add_peer peer=4", 1);
     log.assert_count("call set_peer or add_peer peer=5", 1);
+
+    member.send_errors(&Vec::from_iter((6..1000).map(to)));
+    log.assert_count("never added", 16);
 }
 
 #[tokio::test(start_paused = true)]

@@ -40,7 +40,7 @@ pub struct Packing<C, T> {
     pub(super) unpack: fn(T, usize) -> Vec<T>,
     /// Whether a command may join a pack.
     pub(crate) takes: fn(&C) -> bool,
-    /// Set if each command and each response is a list. Their lengths must then agree, also outside a pack.
+    /// Counts commands and responses, if both are lists. Their lengths must then agree, also outside a pack.
     pub(crate) lengths: Option<Lengths<C, T>>,
 }
 
