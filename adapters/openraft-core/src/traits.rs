@@ -48,7 +48,7 @@ pub trait SnapshotData: Sized + Send + 'static {
     /// openraft tries again later.
     fn into_body(self) -> io::Result<SnapshotBody>;
 
-    /// Receives a snapshot, on a thread that may block. `reader` ends only if the snapshot is complete.
+    /// Receives a snapshot, on a thread that may block. If the transfer breaks, `reader` returns an error instead of the end of the data.
     ///
     /// If [`uses_threads`](raftwire::transport::SnapshotLimits::uses_threads) is off, this runs on the host's thread.
     ///

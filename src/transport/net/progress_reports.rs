@@ -19,7 +19,7 @@ use tokio::time::Instant;
 /// A report is sent only if this many bytes arrive in a heartbeat period. So a nearly idle connection can still time out.
 const PROGRESS_BYTES_MIN: u64 = 1 << 10;
 
-/// The smallest posted message that gets reports.
+/// The smallest posted message for which the receiver sends progress reports.
 ///
 /// All lanes share their reports. Without this limit, small messages on one lane would extend the timeout of a stuck lane.
 pub(crate) const POSTED_BYTES_MIN: u64 = 16 << 10;
@@ -55,7 +55,7 @@ pub(crate) struct PeerProgress {
 
 #[derive(Debug, Default)]
 struct Confirmed {
-    /// When the last report for each flow has come.
+    /// The time of the last progress report for each flow.
     times: [Option<Instant>; FLOWS],
     /// The `index` of the last report for appends.
     append_bytes: u64,
@@ -157,7 +157,7 @@ impl ProgressReporter {
     }
 }
 
-/// Follows the reports for one socket.
+/// Watches the peer's progress reports for one socket.
 #[derive(Debug)]
 pub(crate) struct ProgressWatch {
     flow: Flow,
@@ -172,7 +172,7 @@ impl ProgressWatch {
         Self { flow, last: Instant::now(), suspended: None }
     }
 
-    /// Extends `timeout` if a report has come since the last call.
+    /// Extends `timeout` if a progress report has arrived since the last call.
     ///
     /// While reports come, `TCP_USER_TIMEOUT` is off. It would also end a connection whose proxy has a full buffer.
     pub(crate) fn check(

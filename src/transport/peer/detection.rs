@@ -1,4 +1,4 @@
-//! What all peers share while a cluster switches to raftwire. `contact/old_network.rs` decides for each peer.
+//! The state that all peers share while a cluster switches to raftwire. `contact/old_network.rs` decides for each peer.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tokio::sync::Notify;

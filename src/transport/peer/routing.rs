@@ -53,7 +53,7 @@ pub(super) struct LastConnection {
 }
 
 impl LastConnection {
-    /// Returns one for each of [`PipelineLane::ALL`], and then one for the answers on a duplex connection.
+    /// Returns one value for each of [`PipelineLane::ALL`], and then one for the answers on a duplex connection.
     pub(super) fn all() -> [Self; 4] {
         [MsgApp, Message, Message, Answers]
             .map(|usual| Self { last: Mutex::new(usual), is_changed: AtomicBool::new(false) })

@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-/// What is invalid in a compressed body. `docs/wire.md` describes its sections.
+/// The reason why a compressed body is invalid. `docs/wire.md` describes its sections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CompressionError {

@@ -92,7 +92,7 @@ impl Drops {
 /// How many former members [`UnknownReceivers`] remembers.
 const SILENCED_MAX: usize = 4096;
 
-/// How many members get a warning. A raft may answer any sender, so peers could otherwise flood the log.
+/// How many members get a warning. A raft may answer any sender. Without this limit, peers could flood the log.
 const WARNED_MAX: usize = 16;
 
 /// Warns once for each member that gets a message although the embedder has never added it.

@@ -108,7 +108,7 @@ impl EventLog {
     }
 }
 
-/// Returns what has happened and why, without the member or the address.
+/// Returns the event and its reason, without the member or the address.
 fn cause_of_event(event: &Event<'_>) -> String {
     match (*event, failure(event)) {
         (_, Some((_, error))) | (Event::Ended { error, .. }, _) => cause_of(error),

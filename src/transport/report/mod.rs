@@ -17,7 +17,7 @@ pub(crate) mod snapshot_counters;
 pub(crate) mod stats;
 pub(crate) mod status;
 
-/// Returns a text that tells the causes of failures apart. It has no numbers, because times, sizes and ids vary within one cause.
+/// Returns a key that distinguishes the causes of failures. It has no numbers, because times, sizes and ids vary within one cause.
 pub(crate) fn cause_of(error: impl ToString) -> String {
     let text = error.to_string();
     let words = text.split(|it: char| !it.is_alphanumeric());

@@ -77,9 +77,9 @@ pub(crate) struct Batch {
     /// The bytes of the frames, without the chunk's framing.
     bytes: usize,
     bytes_max: usize,
-    /// The room for the chunk's size.
+    /// Reserved bytes for the size of the HTTP chunk.
     chunk_size: Option<Later>,
-    /// The room for the prefix of the stored section.
+    /// Reserved bytes for the prefix of an uncompressed section. They are filled in when the length of the batch is known.
     #[cfg(feature = "compression")]
     section_prefix: Option<Later>,
     /// Payloads of this length and more are queued by reference. The second value applies while the writer is

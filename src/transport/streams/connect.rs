@@ -88,7 +88,7 @@ impl<'a, M: 'static> Opener<'a, M> {
         let Self { context, peer, codec, url, .. } = *self;
         self.choose_compression(&mut upgrade.failed_probes).await?;
         let mut client = self.dial().await?;
-        // A proxy that reads the requests removes the upgrade.
+        // Do not ask for an upgrade through a forwarding HTTP proxy, because it removes the `Upgrade` header.
         let mut may_upgrade = context.identity.wants_duplex(codec) && client.forwarder().is_none();
         if may_upgrade && !upgrade.skips_dial() {
             let offer = self.ask_for_offer(&mut client).await?;

@@ -83,7 +83,8 @@ impl<M> Tasks<M> {
 impl<M: TransportMessage> Tasks<M> {
     /// Starts a task that calls the embedder when it is dropped.
     ///
-    /// If the runtime has ended, it drops the task at once. So the task is handed over only when the lock is free.
+    /// A runtime that has ended drops a new task at once, and the embedder's code may then need the lock of the tasks.
+    /// So this method passes the task to the runtime only after it has released that lock.
     pub(crate) fn spawn_unlocked<F: Future<Output = ()> + Send + 'static>(
         &self,
         task: impl FnOnce(Arc<TaskContext<M>>) -> F,

@@ -1,4 +1,4 @@
-//! What the forwarder needs from the raft of this node. Each release implements it.
+//! The forwarder's interface to the raft of this node. Each release implements it.
 
 use crate::format::BoxError;
 use crate::host::groups::BoxFuture;

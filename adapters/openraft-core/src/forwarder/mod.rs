@@ -43,7 +43,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// A longer timeout could overflow the clock.
 const TIMEOUT_MAX: Duration = Duration::from_hours(24 * 365 * 30);
 
-/// What the `Forwarder` of each release wraps. That type documents the methods.
+/// The implementation behind the `Forwarder` of each release. `Forwarder` documents the methods.
 pub(crate) struct SharedForwarder<R: Release, T> {
     shared: Arc<Shared<R, T>>,
     pub(crate) timeout: Duration,
@@ -156,7 +156,7 @@ impl<R: Release, T: Send + 'static> SharedForwarder<R, T> {
         Ok((log_id, response))
     }
 
-    /// Returns what the caller of a write gets for its outcome.
+    /// Converts the outcome of a write into the result for its caller.
     fn result(&self, outcome: Outcome<R, T>) -> Result<(R::LogId, T), Error> {
         let shared = &*self.shared;
         match outcome {

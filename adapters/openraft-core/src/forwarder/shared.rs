@@ -36,7 +36,8 @@ pub(super) struct Shared<R: Release, T> {
     pub(super) order: Mutex<WriteOrder<R, T>>,
     /// Whether this node was the leader at its last write.
     ///
-    /// The next write uses this as a hint for preparing its command. A wrong hint only costs time.
+    /// If true, the next write copies its command for the local raft. If false, it encodes the command for another node.
+    /// An outdated value only makes that write slower.
     pub(super) was_leader: AtomicBool,
     /// Wakes the task that dispatches the writes.
     pub(super) wakes: mpsc::Sender<()>,

@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 
 impl<R: Release> LocalNode<R> {
-    /// Gives this node another id than its host.
+    /// Gives this node an id that differs from the id of its host.
     ///
     /// # Panics
     ///

@@ -28,7 +28,7 @@ pub(crate) type OpenWrite = watch::Receiver<()>;
 
 pub(crate) struct Group {
     pub(crate) calls: Arc<Calls>,
-    /// The group of the transport in which requests arrive. A node with another id than its host has its own.
+    /// The group of the transport in which requests arrive. A node whose id differs from that of its host has a separate one.
     pub(crate) inbox: GroupId,
     /// Takes the writes and reads of other nodes. The sender makes each [`OpenWrite`].
     forwarded: Option<(Arc<dyn Forwarded>, watch::Sender<()>)>,

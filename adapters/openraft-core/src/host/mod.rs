@@ -32,7 +32,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
-/// What the `Host` of each release wraps. That type documents the methods.
+/// The implementation behind the `Host` of each release. `Host` documents the methods.
 #[derive(Clone, Debug)]
 pub(crate) struct SharedHost {
     pub(crate) id: MemberId,
@@ -205,7 +205,7 @@ impl SharedHost {
         self.directory.forget(group);
     }
 
-    /// Ends the requests to a group's node, if that has its own inbox.
+    /// Ends the requests to the node of a group, if that node has its own inbox.
     pub(crate) fn close_inbox(&self, group: GroupId) {
         let inbox = lock(&self.groups.all).get(&group).map(|it| it.inbox);
         if let Some(inbox) = inbox.filter(|inbox| *inbox != group) {

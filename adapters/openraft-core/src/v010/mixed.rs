@@ -46,7 +46,8 @@ impl<C: RaftTypes, D> Network<C, D> {
     /// Returns a network for `Raft::new` that uses raftwire with each node that speaks it, and `old` with the others.
     ///
     /// So a running cluster can switch node by node, and go back. Keep serving the old network until the last node has switched.
-    /// A node that refuses the secret or the certificate is not old. While the leader is old, a [`Forwarder`](super::Forwarder)
+    /// A node that refuses the secret or the certificate does not count as using the old network.
+    /// While the leader uses the old network, a [`Forwarder`](super::Forwarder)
     /// fails at once: see [`Error::is_old_peer`](crate::Error::is_old_peer).
     ///
     /// Call this before the host has its first raft. `old` creates clients only for old nodes.

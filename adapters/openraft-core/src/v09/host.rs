@@ -158,7 +158,8 @@ impl Host {
     ///
     /// # Errors
     ///
-    /// The node cannot be reached, its handler has failed, or the timeout has passed. Or the request or the answer exceeds
+    /// The call fails if the node cannot be reached, its handler fails, or the timeout passes.
+    /// It also fails if the request or the answer exceeds
     /// [`call_bytes_max`](TransportConfig::call_bytes_max).
     pub async fn call<I: NodeId, Q, A>(
         &self,

@@ -60,7 +60,7 @@ impl<R: Release> Codec<R> {
         Ok((vote, last))
     }
 
-    /// This is also the answer to a snapshot, which has only a vote.
+    /// Encodes the answer to a vote request. The answer to a snapshot has the same encoding, because it contains only a vote.
     pub(crate) fn vote_answer(
         &self,
         VoteAnswer { vote, last, is_granted }: VoteAnswer<R>,

@@ -160,7 +160,7 @@ pub struct NodeCore<S: StateMachine> {
     pub(crate) observe: fn(Milestone),
 }
 
-/// What changed since the last call of [`NodeCore::take_updates`].
+/// The changes since the last call of [`NodeCore::take_updates`].
 #[derive(Debug)]
 pub struct Updates<O> {
     /// Requests that were applied, with their outcomes.

@@ -77,7 +77,8 @@ impl Finding {
     pub(crate) fn has_old_server_answered(self, error: &ConnectionError) -> Option<bool> {
         match (self, error) {
             (_, ConnectionError::NotRaftwire) => Some(true),
-            // An old member always refuses raftwire's separate port. Otherwise a TLS server for gRPC has ended the handshake.
+            // A refused connection proves nothing, because a member on the old network never listens on raftwire's separate port.
+            // Any other dial error means that the old network's gRPC server has ended the TLS handshake.
             (Self::Other, ConnectionError::Dial(_)) => (!is_refusal(error)).then_some(true),
             (Self::Nothing, ConnectionError::Dial(_) | ConnectionError::DialTimeout(_)) => {
                 Some(false)

@@ -28,7 +28,7 @@ pub(crate) struct Claim {
 #[derive(Debug, Default)]
 pub(super) struct Processes {
     pub(super) current: Option<Process>,
-    /// Where `current` has answered.
+    /// The address at which the current process has answered.
     url: Option<PeerUrl>,
     /// The processes whose address another one has taken, newest first.
     superseded: Vec<Process>,

@@ -83,7 +83,7 @@ impl<S: Serializer> Serializer for ByteLists<S> {
         if !bulk::is_byte::<I::Item>() {
             return self.0.collect_seq(items.into_iter().map(ByteLists));
         }
-        // `bulk::byte` cannot fail here. Without a way to stop early, the loop compiles to one copy.
+        // `bulk::byte` cannot fail here. This loop has no early exit, so the compiler can turn it into one copy.
         let bytes = Vec::from_iter(items.into_iter().map(|it| bulk::byte(it).unwrap_or(0)));
         self.0.serialize_bytes(&bytes)
     }

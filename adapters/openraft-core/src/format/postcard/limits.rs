@@ -111,9 +111,9 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Limited<'_, V> {
         visit_seq(SeqAccess) visit_map(MapAccess) visit_enum(EnumAccess)
     }
 
-    /// Takes a `Vec<u8>` from `deserialize_seq`. No other method passes bytes to this wrapper.
+    /// Builds the `Vec<u8>` that `deserialize_seq` has asked for. No other method passes bytes to this wrapper.
     fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<V::Value, E> {
-        // A list counts one more item for its end.
+        // serde's loop over a list asks for one more item to find the end. Count that too, so that the limit stays the same.
         self.count(bytes.len() + 1)?;
         bulk::collected(self.0, bytes.to_vec()).map_err(E::custom)
     }
