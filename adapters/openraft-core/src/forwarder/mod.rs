@@ -16,6 +16,7 @@ mod shared;
 
 pub use packing::Packing;
 
+use crate::commands::ResponseCheck;
 use crate::error::{Error, ErrorKind};
 use crate::format::Coder;
 use crate::group::local_node::LocalNode;
@@ -73,6 +74,7 @@ impl<R: Release, T: Send + 'static> SharedForwarder<R, T> {
                 raft: raft.clone(),
                 restart: RestartGuard::new(),
                 responses,
+                counts_responses: ResponseCheck::<T>::is_needed::<R::Command>(),
                 order: Mutex::new(WriteOrder::new()),
                 was_leader: AtomicBool::new(true),
                 wakes,
@@ -118,10 +120,10 @@ impl<R: Release, T: Send + 'static> SharedForwarder<R, T> {
     pub(crate) async fn write(&self, command: R::Command) -> Result<(R::LogId, T), Error> {
         let (shared, start) = (&*self.shared, Instant::now());
         let deadline = start + self.timeout.min(TIMEOUT_MAX);
-        let lengths = lock(&shared.packing).and_then(|packing| packing.lengths);
-        let expected = lengths.map(|(commands, responses)| (commands(&command), responses));
+        let LocalNode { host, codec, .. } = &*shared.local;
+        let check = || ResponseCheck::new(&command, &codec.commands, &shared.responses);
+        let check = shared.counts_responses.then(check).transpose()?;
         let (number, alone) = {
-            let LocalNode { host, codec, .. } = &*shared.local;
             let is_own = shared.was_leader.load(Relaxed);
             let copy = is_own.then(|| codec.commands.for_own_raft(&command, host.call_bytes_max));
             let copy = copy.flatten();
@@ -143,15 +145,8 @@ impl<R: Release, T: Send + 'static> SharedForwarder<R, T> {
         let ended = timeout_at(deadline, ended).await;
         cancel.1 = None;
         let (log_id, response) = self.result(ended.unwrap_or_else(|_| shared.leave(number)))?;
-        if let Some((commands, responses)) = expected
-            && responses(&response) != commands
-        {
-            let reason = format!(
-                "the leader's state machine has returned {} responses for {commands} commands: \
-                 return one for each command",
-                responses(&response)
-            );
-            return Err(Error::of_entry(R::split_log_id(&log_id).1, reason));
+        if let Some(check) = check {
+            check.run(R::split_log_id(&log_id).1, &response)?;
         }
         Ok((log_id, response))
     }

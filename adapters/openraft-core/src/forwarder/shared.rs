@@ -33,6 +33,8 @@ pub(super) struct Shared<R: Release, T> {
     pub(super) raft: Arc<dyn LocalRaft<R, T>>,
     pub(super) restart: RestartGuard<R>,
     pub(super) responses: Coder<T>,
+    /// Whether each write is a list of commands, and must get as many responses.
+    pub(super) counts_responses: bool,
     pub(super) order: Mutex<WriteOrder<R, T>>,
     /// Whether this node was the leader at its last write.
     ///
