@@ -1,4 +1,4 @@
-//! The parts of a sample service, for the tests, scenes and benchmarks of raftwire's adapters.
+//! The parts of a sample service, for the tests, tutorials, scenes and benchmarks of raftwire's adapters.
 //!
 //! Each raft has one store, which is generic over a [`State`]. It also has one rival network, with unary calls of tonic.
 //! Nothing here is for other programs, and all of it may change.
@@ -9,7 +9,7 @@
     missing_debug_implementations,
     clippy::missing_errors_doc,
     clippy::missing_panics_doc,
-    reason = "only tests and benchmarks use this crate"
+    reason = "only this repository uses this crate"
 )]
 
 pub mod disk;

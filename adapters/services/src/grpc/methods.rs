@@ -4,6 +4,7 @@ use super::{Call, Reply};
 use crate::{BoxError, Shared, lock};
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
+use futures_util::{Stream, StreamExt};
 use serde::{Serialize, de::DeserializeOwned};
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -11,6 +12,7 @@ use std::io;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
 use tonic::codegen::BoxFuture;
 use tonic::transport::server::Connected;
 use tonic::transport::{Channel, Server};
@@ -64,6 +66,12 @@ impl<F: Format> Client<F> {
     /// `prefix` is that of [`Routes::under`]. With `from`, the server counts the calls for that id.
     pub const fn new(channel: Channel, prefix: String, from: Option<u64>) -> Self {
         Self { channel, prefix, from, format: PhantomData }
+    }
+
+    /// Returns a client without a prefix. It connects to `HOST:PORT` when it is needed.
+    pub fn lazy(address: &str, from: Option<u64>) -> Result<Self, BoxError> {
+        let channel = Channel::from_shared(format!("http://{address}"))?.connect_lazy();
+        Ok(Self::new(channel, String::new(), from))
     }
 
     pub fn call<Q: Serialize, A: DeserializeOwned>(
@@ -145,6 +153,15 @@ impl<F: Format> Routes<F> {
         incoming: BoxStream<'static, io::Result<S>>,
     ) -> BoxFuture<(), BoxError> {
         super::serve(server, incoming, move |call| route(&self.methods, call))
+    }
+
+    /// Serves TCP connections with tonic's default settings.
+    pub fn serve_tcp(
+        self,
+        incoming: impl Stream<Item = io::Result<TcpStream>> + Send + 'static,
+    ) -> BoxFuture<(), BoxError> {
+        let incoming = incoming.map(|it| it.inspect(|socket| drop(socket.set_nodelay(true))));
+        self.serve(Server::builder(), incoming.boxed())
     }
 }
 
