@@ -1,4 +1,4 @@
-//! The tests of `disk.rs`, for both releases.
+//! The tests of `disk.rs`.
 
 use crate::disk::{Disk, decode, export};
 use crate::state::State;

@@ -23,7 +23,7 @@ fn each_block_of_rust_is_a_part_of_a_compiled_file() {
         include_str!("../src/api.rs"),
         include_str!("../src/node.rs"),
         include_str!("../../switch-tests/src/openraft/node.rs"),
-        include_str!("../../switch-tests/src/bin/raft_rs/main.rs"),
+        include_str!("../../switch-tests/src/raft_rs/main.rs"),
     ];
     let files = files.map(without_indentation);
     for block in [OPENRAFT, RAFT_RS, README].into_iter().flat_map(|page| blocks(page, "rust")) {

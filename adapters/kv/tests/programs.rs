@@ -40,7 +40,7 @@ fn bad_arguments_say_what_is_wrong() {
 #[ignore = "needs openssl. The step test of .ci/run runs it"]
 fn the_guide_leads_to_a_cluster() {
     let dir = tempfile::tempdir().unwrap();
-    let mut blocks = include_str!("../../kv/README.md").split("```sh");
+    let mut blocks = include_str!("../README.md").split("```sh");
     let block = blocks.find(|block| block.starts_with("\nopenssl")).unwrap();
     let commands = block.split_once("```").unwrap().0;
     let output = process::command("sh").args(["-ec", commands]).current_dir(&dir).output().unwrap();

@@ -1,4 +1,4 @@
-//! What the nodes in `src/bin` share with the test that switches them from tonic to raftwire.
+//! What the nodes in `openraft/` and `raft_rs/` share with the test that switches them from tonic to raftwire.
 //!
 //! Each program is both releases of an application: the old one, and the one with raftwire. Its state is the list of all
 //! numbers that were written. So a lost or doubled write shows.
@@ -7,7 +7,7 @@
 
 pub use raftwire_services::BoxError;
 
-use futures_util::{Stream, StreamExt};
+use futures_util::Stream;
 use raftwire::transport::{PeerStats, Transport, TransportMessage};
 use raftwire_services::grpc::{self, Json, SNAPSHOT};
 use serde::{Deserialize, Serialize};
@@ -15,7 +15,6 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use tokio::net::TcpStream;
-use tonic::transport::{Channel, Server};
 
 pub type Client = grpc::Client<Json>;
 pub type Routes = grpc::Routes<Json>;
@@ -50,7 +49,7 @@ impl Options {
 
     /// Returns a client of the old network for each node.
     pub fn clients(&self) -> Result<BTreeMap<u64, Client>, BoxError> {
-        self.addresses.iter().map(|(id, it)| Ok((*id, client(self.id, it)?))).collect()
+        self.addresses.iter().map(|(id, it)| Ok((*id, Client::lazy(it, Some(self.id))?))).collect()
     }
 
     pub fn address(&self) -> &str {
@@ -58,19 +57,11 @@ impl Options {
     }
 }
 
-/// Returns a client that connects when it is needed. `from` is the id of the caller.
-pub fn client(from: u64, address: &str) -> Result<Client, BoxError> {
-    let channel = Channel::from_shared(format!("http://{address}"))?.connect_lazy();
-    Ok(Client::new(channel, String::new(), Some(from)))
-}
-
 pub async fn serve(
     routes: Routes,
     incoming: impl Stream<Item = io::Result<TcpStream>> + Send + 'static,
 ) -> Result<(), BoxError> {
-    let incoming = incoming.map(|it| it.inspect(|socket| drop(socket.set_nodelay(true))));
-    let routes = routes.clone().with(OLD_TRAFFIC, &routes, old_traffic);
-    routes.serve(Server::builder(), incoming.boxed()).await
+    routes.clone().with(OLD_TRAFFIC, &routes, old_traffic).serve_tcp(incoming).await
 }
 
 async fn old_traffic(routes: Routes, (): ()) -> Result<BTreeMap<u64, Traffic>, BoxError> {

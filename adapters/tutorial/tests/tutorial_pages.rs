@@ -15,7 +15,7 @@ fn the_code_of_the_pages_is_that_of_the_programs() {
     let without_indents = |text: &str| Vec::from_iter(text.lines().map(str::trim)).join("\n");
     for (language, folder) in [("rust openraft", "src/openraft"), ("rust raft-rs", "src/raft_rs")] {
         let files = fs::read_dir(folder).unwrap().map(|it| it.unwrap().path());
-        let files = files.chain(["src/cli.rs".into()]);
+        let files = files.chain(["src/lib.rs".into()]);
         let source = without_indents(&String::from_iter(files.flat_map(fs::read_to_string)));
         for block in [blocks(language), blocks("rust")].concat() {
             assert!(source.contains(&without_indents(block)), "{folder} lacks:\n{block}");

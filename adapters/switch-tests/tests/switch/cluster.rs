@@ -2,7 +2,7 @@
 
 use crate::load::Load;
 use raftwire_switch_tests::{
-    CAMPAIGN, COMPACT, Client, Exchanged, OLD_TRAFFIC, Options, STATUS, Status, Traffic, client,
+    CAMPAIGN, COMPACT, Client, Exchanged, OLD_TRAFFIC, Options, STATUS, Status, Traffic,
 };
 use raftwire_testkit::port::ReservedPort;
 use raftwire_testkit::process::{Killed, command, folder_in};
@@ -42,7 +42,7 @@ pub struct Cluster {
 impl Cluster {
     pub async fn start(program: PathBuf, release: Release) -> Self {
         let ports = BTreeMap::from(IDS.map(|id| (id, ReservedPort::new())));
-        let client = |id| (id, client(0, &ports[&id].address().to_string()).unwrap());
+        let client = |id| (id, Client::lazy(&ports[&id].address().to_string(), Some(0)).unwrap());
         let clients = BTreeMap::from(IDS.map(client));
         let (load, folder) = (Load::start(&clients), folder_in(std::env::temp_dir()));
         let (id, running) = (fastrand::u64(1..), BTreeMap::new());

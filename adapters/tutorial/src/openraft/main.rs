@@ -1,27 +1,20 @@
 //! The program of `docs/tutorial.md`, on openraft. Each step is one function that starts a node.
 
-#[path = "../cli.rs"]
-mod cli;
-#[path = "../../../kv/src/disk.rs"]
-mod disk;
-#[path = "../grpc.rs"]
-mod grpc;
 mod old;
 #[cfg(test)]
 mod partition;
 mod service;
 mod state;
-#[path = "../../../kv-09/src/store.rs"]
-mod store;
-#[cfg(test)]
-#[path = "../testing.rs"]
-mod testing;
 
-use cli::Options;
-use grpc::Result;
-use old::OldNetwork;
+// An application copies these two files, and compiles them with its own `state.rs`.
+#[path = "../../../kv/src/disk.rs"]
+mod disk;
+#[path = "../../../kv/src/store_09.rs"]
+mod store;
+
 use raftwire_openraft::transport::Secret;
 use raftwire_openraft::{ClusterId, GroupId, Host, HostConfig, Serde};
+use raftwire_tutorial::{Options, Result};
 use service::{Service, config};
 use store::{Raft, Store};
 use tokio::net::TcpListener;
@@ -29,7 +22,7 @@ use tonic::transport::server::TcpIncoming;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
-    cli::run(start).await
+    raftwire_tutorial::run(start).await
 }
 
 async fn start(options: &Options, step: u8) -> Result<Service> {
@@ -52,7 +45,7 @@ async fn step_0(
     store: Store,
     listener: TcpListener,
 ) -> Result<Service> {
-    let raft = Raft::new(id, config(), OldNetwork, store.clone(), store.clone()).await?;
+    let raft = Raft::new(id, config(), old::network(), store.clone(), store.clone()).await?;
 
     let service = Service::new(raft, store).with_old_methods();
     service.start(&options.addresses, TcpIncoming::from(listener)).await
@@ -128,7 +121,7 @@ async fn step_4(
     let host = Host::unbound(settings)?;
     let incoming = host.transport().share(listener)?;
     let network = host.network_with(GroupId(0), Serde);
-    let both = network.with_old(OldNetwork);
+    let both = network.with_old(old::network());
     let raft = Raft::new(id, config(), both, store.clone(), store.clone()).await?;
     network.serve(&raft);
     let forwarder = network.forwarder(&raft, Serde);

@@ -1,14 +1,13 @@
 //! The gRPC methods of a node.
 
-use crate::cli::{Addresses, describe};
-use crate::grpc::{self, Methods, Result};
 use crate::old;
 use crate::store::{Raft, Store, Types};
 use futures_util::Stream;
 use openraft::error::{InitializeError, RaftError};
 use openraft::{BasicNode, Config, SnapshotPolicy};
-use prometheus::{Registry, TextEncoder};
+use prometheus::Registry;
 use raftwire_openraft::{Forwarder, Host, member_of};
+use raftwire_tutorial::{Addresses, Result, Routes, describe, metrics, spawn_server};
 use std::{collections::BTreeMap, io, sync::Arc};
 use tokio::net::TcpStream;
 
@@ -29,17 +28,17 @@ pub struct Service {
     pub host: Option<Host>,
     forwarder: Option<Forwarder<Types>>,
     registry: Registry,
-    has_old_methods: bool,
+    routes: Routes,
 }
 
 impl Service {
     pub fn new(raft: Raft, store: Store) -> Self {
-        let registry = Registry::new();
-        Self { raft, store, host: None, forwarder: None, registry, has_old_methods: false }
+        let (registry, routes) = Default::default();
+        Self { raft, store, host: None, forwarder: None, registry, routes }
     }
 
     pub fn with_old_methods(self) -> Self {
-        Self { has_old_methods: true, ..self }
+        Self { routes: old::add_routes(self.routes, &self.raft), ..self }
     }
 
     pub fn with_raftwire(self, host: Host, forwarder: Forwarder<Types>) -> Result<Self> {
@@ -58,7 +57,11 @@ impl Service {
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
             Err(error) => return Err(error.into()),
         }
-        grpc::spawn_server(self.clone(), incoming);
+        let routes = (self.routes.clone())
+            .with("set", &self, async |it: Self, word| it.set(word).await)
+            .with("status", &self, async |it: Self, ()| Ok(it.status().await))
+            .with("metrics", &self.registry, metrics);
+        spawn_server(routes, incoming);
         Ok(self)
     }
 
@@ -85,17 +88,5 @@ impl Service {
             text += &format!("peer {id}: {}\n", describe(status));
         }
         text
-    }
-}
-
-impl Methods for Service {
-    async fn answer(&self, method: &str, body: String) -> Result<String> {
-        match method {
-            "set" => self.set(body).await.map(|()| "stored".into()),
-            "status" => Ok(self.status().await),
-            "metrics" => Ok(TextEncoder::new().encode_to_string(&self.registry.gather())?),
-            _ if self.has_old_methods => old::answer(&self.raft, method, body).await,
-            _ => Err(format!("there is no method {method}").into()),
-        }
     }
 }

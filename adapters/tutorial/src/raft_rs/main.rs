@@ -1,25 +1,15 @@
 //! The program of `docs/tutorial.md`, on raft-rs. Each step is one function that starts a node.
 
-#[path = "../cli.rs"]
-mod cli;
 mod file;
-#[path = "../grpc.rs"]
-mod grpc;
 mod node;
-mod old;
 #[cfg(test)]
 mod partition;
 mod service;
-#[cfg(test)]
-#[path = "../testing.rs"]
-mod testing;
 
-use cli::Options;
-use grpc::Result;
 use node::{Event, Node};
-use old::OldNetwork;
 use raftwire_raft_rs_any::transport::Secret;
 use raftwire_raft_rs_any::{ClusterId, MemberId, Network, config, declare_raft};
+use raftwire_tutorial::{Options, Result};
 use service::Service;
 use tokio::{net::TcpListener, runtime::Handle};
 use tonic::transport::server::TcpIncoming;
@@ -28,7 +18,7 @@ declare_raft!(pub MyRaft = raft, protobuf, unmodified);
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
-    cli::run(start).await
+    raftwire_tutorial::run(start).await
 }
 
 async fn start(options: &Options, step: u8) -> Result<Service> {
@@ -46,9 +36,8 @@ async fn start(options: &Options, step: u8) -> Result<Service> {
 
 /// The service on tonic alone.
 fn step_0(options: &Options, node: Node, listener: TcpListener) -> Result<Service> {
-    let old = OldNetwork::start(&options.addresses, node.events())?;
-
-    let service = Service::new(options, &node).with_old_method();
+    let service = Service::new(options, &node);
+    let mut old = service.start_old_network(&options.addresses);
     node.spawn(move |messages| messages.into_iter().for_each(|message| old.send(message)));
     Ok(service.start(TcpIncoming::from(listener)))
 }
@@ -110,14 +99,15 @@ fn step_4(id: u64, options: &Options, node: Node, listener: TcpListener) -> Resu
     let events = node.events();
     let deliver = move |input| drop(events.send(Event::Input(input)));
     let network = Network::<MyRaft>::start(settings, &Handle::current(), deliver)?;
-    let old = OldNetwork::start(&options.addresses, node.events())?;
+    let service = Service::new(options, &node);
+    let mut old = service.start_old_network(&options.addresses);
     let network = network.with_old(move |message| old.send(message));
     let incoming = network.transport().share(listener)?;
     for (peer, address) in &options.addresses {
         network.set_peer(*peer, address)?;
     }
 
-    let service = Service::new(options, &node).with_old_method().with_raftwire(&network)?;
+    let service = service.with_raftwire(&network)?;
     node.spawn(move |messages| network.send(messages));
     Ok(service.start(incoming))
 }

@@ -1,9 +1,11 @@
 //! The task that owns the `RawNode`. The log keeps all entries, so there are no snapshots.
 
-use crate::{MyRaft, cli::Options, file, grpc::Result};
+use crate::{MyRaft, file};
 use raft::eraftpb::{Entry, Message};
 use raft::{RawNode, storage::MemStorage};
 use raftwire_raft_rs_any::Input;
+use raftwire_services::raft_rs::Event as OldEvent;
+use raftwire_tutorial::{Options, Result};
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
@@ -13,8 +15,7 @@ pub type Events = mpsc::UnboundedSender<Event>;
 
 pub enum Event {
     Set(String, oneshot::Sender<()>),
-    OldMessage(Message),
-    OldUnreachable(u64),
+    Old(OldEvent),
     Input(Input<MyRaft>),
 }
 
@@ -46,7 +47,7 @@ impl Node {
     }
 
     /// Runs the node in the background. `send` gets its outgoing messages.
-    pub fn spawn(mut self, send: impl Fn(Vec<Message>) + Send + 'static) {
+    pub fn spawn(mut self, mut send: impl FnMut(Vec<Message>) + Send + 'static) {
         let mut ticks = tokio::time::interval(Duration::from_millis(25));
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         tokio::spawn(async move {
@@ -56,7 +57,7 @@ impl Node {
                     Some(event) = self.events.1.recv() => self.handle(event),
                 }
                 while self.raw.has_ready() {
-                    self.handle_ready(&send);
+                    self.handle_ready(&mut send);
                 }
             }
         });
@@ -71,13 +72,12 @@ impl Node {
                     self.writers.insert(context, reply);
                 }
             }
-            Event::OldMessage(message) => _ = self.raw.step(message),
-            Event::OldUnreachable(to) => self.raw.report_unreachable(to),
+            Event::Old(event) => event.apply(&mut self.raw),
             Event::Input(input) => _ = input.apply(&mut self.raw),
         }
     }
 
-    fn handle_ready(&mut self, send: &impl Fn(Vec<Message>)) {
+    fn handle_ready(&mut self, send: &mut impl FnMut(Vec<Message>)) {
         let mut ready = self.raw.ready();
         send(ready.take_messages());
         self.raw.store().wl().append(ready.entries()).expect("the entries follow the log");
@@ -108,10 +108,10 @@ impl Node {
 }
 
 /// Returns the bytes of a protobuf message as JSON.
-pub fn encode(message: &impl protobuf::Message) -> String {
+fn encode(message: &impl protobuf::Message) -> String {
     serde_json::json!(message.write_to_bytes().expect("no field is required")).to_string()
 }
 
-pub fn decode<M: protobuf::Message>(text: &str) -> Result<M> {
+fn decode<M: protobuf::Message>(text: &str) -> Result<M> {
     Ok(M::parse_from_bytes(&serde_json::from_str::<Vec<u8>>(text)?)?)
 }

@@ -1,13 +1,17 @@
-use crate::{Result, cli::retry, start, testing::Cluster};
+use crate::start;
 use raftwire_raft_rs_any::MemberId;
+use raftwire_testkit::port::ReservedPort;
 use raftwire_testkit::until;
+use raftwire_tutorial::{Options, Result, retry};
 
 #[tokio::test]
 async fn a_node_catches_up_after_a_partition() -> Result<()> {
-    let cluster = Cluster::new();
+    let (reserved, folder) = (<[ReservedPort; 3]>::default(), tempfile::tempdir()?);
+    let ports = reserved.each_ref().map(|port| port.address().port());
     let mut nodes = Vec::new();
     for id in 1..=3 {
-        nodes.push(start(&cluster.options(id), 4).await?);
+        let secret = Some("the secret of this test".into());
+        nodes.push(start(&Options::new(id, &ports, secret, folder.path()), 4).await?);
     }
     let transport = |id: u64| nodes[id as usize - 1].network.as_ref().unwrap().transport();
     let word_of_3 = || nodes[2].word.borrow().clone();

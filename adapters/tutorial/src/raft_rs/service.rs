@@ -1,12 +1,14 @@
 //! The gRPC methods of a node.
 
-use crate::cli::{Options, describe};
-use crate::grpc::{self, Methods, Result};
+use crate::MyRaft;
 use crate::node::{Event, Events, Node};
-use crate::{MyRaft, old};
 use futures_util::Stream;
-use prometheus::{Registry, TextEncoder};
+use prometheus::Registry;
 use raftwire_raft_rs_any::{MemberId, Network};
+use raftwire_services::{grpc::Json, raft_rs::Rival};
+use raftwire_tutorial::{
+    Addresses, Client, Options, Result, Routes, describe, metrics, spawn_server,
+};
 use tokio::net::TcpStream;
 use tokio::sync::{oneshot, watch};
 
@@ -18,7 +20,7 @@ pub struct Service {
     pub word: watch::Receiver<String>,
     pub network: Option<Network<MyRaft>>,
     registry: Registry,
-    has_old_method: bool,
+    routes: Routes,
 }
 
 impl Service {
@@ -30,12 +32,15 @@ impl Service {
             word: node.word.subscribe(),
             network: None,
             registry: Registry::new(),
-            has_old_method: false,
+            routes: Routes::default(),
         }
     }
 
-    pub fn with_old_method(self) -> Self {
-        Self { has_old_method: true, ..self }
+    /// Starts the network before raftwire, and adds its methods. The switch deletes this function.
+    pub fn start_old_network(&self, addresses: &Addresses) -> Rival<Json> {
+        let (addresses, events) = (addresses.clone(), self.events.clone());
+        let client = move |id| Client::lazy(&addresses[&id], None).expect("the address is valid");
+        Rival::start(self.routes.clone(), client, move |event| drop(events.send(Event::Old(event))))
     }
 
     pub fn with_raftwire(self, network: &Network<MyRaft>) -> Result<Self> {
@@ -47,7 +52,11 @@ impl Service {
         self,
         incoming: impl Stream<Item = std::io::Result<TcpStream>> + Send + 'static,
     ) -> Self {
-        grpc::spawn_server(self.clone(), incoming);
+        let routes = (self.routes.clone())
+            .with("set", &self, async |it: Self, word| it.set(word).await)
+            .with("status", &self, async |it: Self, ()| Ok(it.status()))
+            .with("metrics", &self.registry, metrics);
+        spawn_server(routes, incoming);
         self
     }
 
@@ -65,17 +74,5 @@ impl Service {
             text += &format!("peer {id}: {}\n", describe(status));
         }
         text
-    }
-}
-
-impl Methods for Service {
-    async fn answer(&self, method: &str, body: String) -> Result<String> {
-        match method {
-            "set" => self.set(body).await.map(|()| "stored".into()),
-            "status" => Ok(self.status()),
-            "metrics" => Ok(TextEncoder::new().encode_to_string(&self.registry.gather())?),
-            "raft" if self.has_old_method => old::receive(&self.events, &body),
-            _ => Err(format!("there is no method {method}").into()),
-        }
     }
 }

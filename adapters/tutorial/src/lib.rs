@@ -1,13 +1,21 @@
-//! The command line of both programs.
+//! What both programs of `docs/tutorial.md` share: the command line, and the start of the gRPC server.
 
-use crate::grpc::{self, Result};
 use clap::{Parser, Subcommand};
+use futures_util::Stream;
+use prometheus::{Registry, TextEncoder};
 use raftwire::transport::PeerStatus;
+use raftwire_services::BoxError;
+use raftwire_services::grpc::{self, Json};
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
+use tokio::net::TcpStream;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::prelude::*;
+
+pub type Result<T> = std::result::Result<T, BoxError>;
+pub type Client = grpc::Client<Json>;
+pub type Routes = grpc::Routes<Json>;
 
 /// The `HOST:PORT` of each node, by its id.
 pub type Addresses = BTreeMap<u64, String>;
@@ -24,6 +32,12 @@ pub struct Options {
 }
 
 impl Options {
+    /// Returns the settings of a node that needs no separate port for raftwire.
+    pub fn new(id: u64, ports: &[u16], secret: Option<String>, folder: &Path) -> Self {
+        let file = folder.join(format!("{id}.store"));
+        Self { id, addresses: on_loopback(ports), raft_addresses: Addresses::new(), secret, file }
+    }
+
     pub fn secret(&self) -> Result<&str> {
         Ok(self.secret.as_deref().ok_or("this step needs the variable REGISTER_SECRET")?)
     }
@@ -61,17 +75,17 @@ enum Command {
     Stop { ids: Vec<u64> },
 }
 
-pub fn on_loopback(ports: impl IntoIterator<Item = u16>) -> Addresses {
+fn on_loopback(ports: &[u16]) -> Addresses {
     (1..).zip(ports).map(|(id, port)| (id, format!("127.0.0.1:{port}"))).collect()
 }
 
 /// Runs the command. `start` starts a node at a step.
 pub async fn run<S>(start: impl AsyncFnOnce(&Options, u8) -> Result<S>) -> Result<()> {
     let Arguments { ports, raft_ports, command } = Arguments::parse();
-    let (addresses, raft_addresses) = (on_loopback(ports), on_loopback(raft_ports));
+    let addresses = on_loopback(&ports);
     let address = |id| addresses.get(&id).ok_or(format!("there is no node {id}"));
-    let ask = async |id, method: &str, body: &str| {
-        grpc::call(&grpc::channel(address(id)?)?, method, body.into()).await
+    let ask = async |id, method: &str| -> Result<String> {
+        Client::lazy(address(id)?, None)?.call(method, &()).await
     };
     match command {
         Command::Serve { id, step } => {
@@ -82,25 +96,36 @@ pub async fn run<S>(start: impl AsyncFnOnce(&Options, u8) -> Result<S>) -> Resul
             let filter = Targets::new().with_target("raftwire", LevelFilter::INFO);
             tracing_subscriber::registry().with(log).with(filter).init();
             let secret = std::env::var("REGISTER_SECRET").ok();
-            let file = format!("register-data/{id}.store").into();
-            let _service =
-                start(&Options { id, addresses, raft_addresses, secret, file }, step).await?;
+            let mut options = Options::new(id, &ports, secret, "register-data".as_ref());
+            options.raft_addresses = on_loopback(&raft_ports);
+            let _service = start(&options, step).await?;
             std::future::pending().await
         }
         // Storing the same word again does no harm, so the client may repeat the request.
         Command::Set { id, word } => {
-            println!("{}", retry(async || ask(id, "set", &word).await).await?)
+            let client = Client::lazy(address(id)?, None)?;
+            let () = retry(async || client.call("set", &word).await).await?;
+            println!("stored");
         }
-        Command::Status { id } => print!("{}", ask(id, "status", "").await?),
-        Command::Metrics { id } => print!("{}", ask(id, "metrics", "").await?),
+        Command::Status { id } => print!("{}", ask(id, "status").await?),
+        Command::Metrics { id } => print!("{}", ask(id, "metrics").await?),
         Command::Stop { ids } => {
             for id in ids {
                 // The process ends without an answer.
-                let _ = ask(id, "stop", "").await;
+                let _ = ask(id, "stop").await;
             }
         }
     }
     Ok(())
+}
+
+/// Runs tonic's server in the background.
+pub fn spawn_server(
+    routes: Routes,
+    incoming: impl Stream<Item = std::io::Result<TcpStream>> + Send + 'static,
+) {
+    let stop = async |(), ()| -> Result<()> { std::process::exit(0) };
+    tokio::spawn(routes.with("stop", &(), stop).serve_tcp(incoming));
 }
 
 /// Repeats a request while the nodes start or elect a leader. Each attempt has 2 s.
@@ -114,6 +139,11 @@ pub async fn retry<T>(request: impl AsyncFn() -> Result<T>) -> Result<T> {
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
+}
+
+/// Answers the method `metrics`.
+pub async fn metrics(registry: Registry, (): ()) -> Result<String> {
+    Ok(TextEncoder::new().encode_to_string(&registry.gather())?)
 }
 
 pub fn describe(status: PeerStatus) -> String {

@@ -1,17 +1,16 @@
-//! A node on openraft 0.9. `../../openraft/node.rs` shows the switch.
+//! A node on openraft 0.9. `node.rs` shows the switch.
 
 extern crate openraft_09 as openraft;
 extern crate raftwire_openraft_09 as raftwire_openraft;
 
-#[path = "../../../../kv/src/disk.rs"]
-mod disk;
-#[path = "../../openraft/node.rs"]
 mod node;
-#[path = "../../openraft/service.rs"]
 mod service;
-#[path = "../../openraft/state.rs"]
 mod state;
-#[path = "../../../../kv-09/src/store.rs"]
+
+// An application copies these two files, and compiles them with its own `state.rs`.
+#[path = "../../../kv/src/disk.rs"]
+mod disk;
+#[path = "../../../kv/src/store_09.rs"]
 mod store;
 
 use raftwire_services::{BoxError, openraft_09 as old};

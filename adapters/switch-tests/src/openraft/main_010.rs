@@ -1,17 +1,16 @@
-//! A node on openraft 0.10. `../../openraft/node.rs` shows the switch.
+//! A node on openraft 0.10. `node.rs` shows the switch.
 
 extern crate openraft_010 as openraft;
 extern crate raftwire_openraft_010 as raftwire_openraft;
 
-#[path = "../../../../kv/src/disk.rs"]
-mod disk;
-#[path = "../../openraft/node.rs"]
 mod node;
-#[path = "../../openraft/service.rs"]
 mod service;
-#[path = "../../openraft/state.rs"]
 mod state;
-#[path = "../../../../kv/src/store.rs"]
+
+// An application copies these two files, and compiles them with its own `state.rs`.
+#[path = "../../../kv/src/disk.rs"]
+mod disk;
+#[path = "../../../kv/src/store.rs"]
 #[allow(clippy::let_unit_value, reason = "the responses of this state are empty")]
 mod store;
 

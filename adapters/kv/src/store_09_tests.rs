@@ -1,5 +1,4 @@
-#[path = "../../kv/src/disk_tests.rs"]
-mod disk;
+//! The tests of `store_09.rs`.
 
 use crate::store::{Store, Types};
 use openraft::storage::{RaftLogStorage, RaftStateMachine};

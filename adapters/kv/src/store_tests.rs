@@ -1,5 +1,4 @@
-#[path = "disk_tests.rs"]
-mod disk;
+//! The tests of `store.rs`.
 
 use crate::store::{Store, Types};
 use openraft::StorageError;
