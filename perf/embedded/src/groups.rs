@@ -1,7 +1,7 @@
 //! One end of a connection that many groups share. Each group has a handler of its own.
 
 use std::net::TcpListener;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use futures_util::future::BoxFuture;
@@ -9,6 +9,7 @@ use raftwire::raftpb::{Entry, Message, MessageType};
 use raftwire::transport::{GroupRouter, PeerStats, Transport, TransportConfig};
 use raftwire::{ClusterId, GroupId, MemberId};
 use raftwire_embedded::{LEADER, Load};
+use raftwire_services::lock;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
@@ -59,10 +60,6 @@ pub(super) fn start(id: u64, count: u32, listener: TcpListener) -> Outcome<End> 
 }
 
 impl Shared {
-    fn run(&self) -> MutexGuard<'_, Run> {
-        self.run.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// A message that the transport refuses is never answered, so the run fails with a timeout.
     fn handle(&self, group: GroupId, message: &Message) {
         let Message { from: to, to: from, term, index, .. } = *message;
@@ -72,7 +69,7 @@ impl Shared {
             let _ = self.transport.send_in(group, self.peer, &answer);
             return;
         }
-        let mut run = self.run();
+        let mut run = lock(&self.run);
         run.answered += 1;
         if !run.is_over {
             self.send_next(&mut run);
@@ -115,12 +112,12 @@ impl Node for End {
                     .into(),
                 ..Message::default()
             };
-            *shared.run() = Run { append, ..Run::default() };
-            (0..load.window).for_each(|_| shared.send_next(&mut shared.run()));
+            *lock(&shared.run) = Run { append, ..Run::default() };
+            (0..load.window).for_each(|_| shared.send_next(&mut lock(&shared.run)));
             tokio::time::sleep_until(end.into()).await;
-            shared.run().is_over = true;
+            lock(&shared.run).is_over = true;
             shared.done.notified().await;
-            Ok(shared.run().answered)
+            Ok(lock(&shared.run).answered)
         })
     }
 

@@ -15,6 +15,11 @@ use serde::{Deserialize, Serialize};
 /// A hash of the sources and the profile. The command compares its own with that of the program.
 pub const BUILD: &str = env!("RAFTWIRE_BUILD");
 
+/// The versions of the libraries under the rival networks.
+pub const HYPER: &str = env!("RAFTWIRE_HYPER");
+pub const TOKIO: &str = env!("RAFTWIRE_TOKIO");
+pub const TONIC: &str = env!("RAFTWIRE_TONIC");
+
 /// The id of the node that leads.
 pub const LEADER: u64 = 1;
 

@@ -9,7 +9,10 @@ use std::time::Instant;
 
 use raftwire::transport::Driver;
 use raftwire_count::allocator::{self, Counting};
-use raftwire_embedded::{Await, Connect, Done, LEADER, Load, Start, Ticks, Url, Writes};
+use raftwire_embedded::{
+    Await, BUILD, Built, Connect, Done, HYPER, LEADER, Load, Network, Start, TOKIO, TONIC, Ticks,
+    Url, Writes,
+};
 use raftwire_services::Shared;
 use rustix::time::{ClockId, clock_gettime};
 use serde::Deserialize;
@@ -17,7 +20,7 @@ use serde_json::{Value, json};
 
 use crate::ledger::{Ledger, reach};
 use crate::node::{Node, Outcome, take_latencies_us};
-use crate::{built, pauses, production, socket, start};
+use crate::{bare, grpc, pauses, plain, production, socket, start, unary};
 
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
@@ -39,13 +42,14 @@ enum Request {
 
 type Nodes = BTreeMap<u64, (Arc<dyn Node>, Shared<Ledger>)>;
 
-pub(super) fn serve() -> Outcome<()> {
+/// `libraries` names the rafts of this program, with their versions.
+pub(super) fn serve(libraries: &str) -> Outcome<()> {
     allocator::resume();
     let (driver, mut nodes) = (Driver::start()?, Nodes::new());
     for line in io::stdin().lines() {
         let request = serde_json::from_str(&line?).map_err(Into::into);
         let stops = matches!(request, Ok(Request::Stop));
-        let reply = request.and_then(|request| answer(request, &driver, &mut nodes));
+        let reply = request.and_then(|request| answer(request, libraries, &driver, &mut nodes));
         let reply = reply.unwrap_or_else(|error| json!({ "error": error.to_string() }));
         if writeln!(io::stdout(), "{reply}").is_err() || stops {
             break;
@@ -54,10 +58,10 @@ pub(super) fn serve() -> Outcome<()> {
     Ok(())
 }
 
-fn answer(request: Request, driver: &Driver, nodes: &mut Nodes) -> Outcome<Value> {
+fn answer(request: Request, libraries: &str, driver: &Driver, nodes: &mut Nodes) -> Outcome<Value> {
     let node = |id| nodes.get(&id).cloned().ok_or("the node is not started");
     Ok(match request {
-        Request::Built => json!(built()),
+        Request::Built => json!(built(libraries)),
         Request::Start(Start { id, kind, advertised, setup }) => {
             production::start(&setup)?;
             let listener = TcpListener::bind("127.0.0.1:0")?;
@@ -109,6 +113,22 @@ fn answer(request: Request, driver: &Driver, nodes: &mut Nodes) -> Outcome<Value
         }
         Request::Stop => json!({}),
     })
+}
+
+fn built(libraries: &str) -> Built {
+    let networks = [
+        (Network::Tonic, TONIC, grpc::ABOUT),
+        (Network::UnaryTonic, TONIC, unary::ABOUT_TONIC),
+        (Network::Json, HYPER, unary::ABOUT_JSON),
+        (Network::PlainSocket, TOKIO, plain::ABOUT),
+        (Network::BareSocket, TOKIO, bare::ABOUT),
+    ];
+    Built {
+        build: BUILD.to_owned(),
+        allocator: allocator::name().to_owned(),
+        libraries: libraries.to_owned(),
+        networks: networks.map(|(it, version, about)| (it, version.into(), about.into())).into(),
+    }
 }
 
 fn run_on<T: Send + 'static>(

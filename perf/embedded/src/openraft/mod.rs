@@ -1,118 +1,138 @@
-//! A node of openraft with a state machine that only counts.
+//! The nodes of openraft. `node.rs` has one raft, and `groups.rs` has many. Both run on either [`Release`].
 
-mod frame;
-mod others;
+mod batcher;
+pub(crate) mod groups;
+pub(crate) mod node;
+pub(crate) mod v010;
+pub(crate) mod v09;
 
-use std::collections::BTreeMap;
+use std::io;
 use std::net::TcpListener;
-use std::sync::Arc;
+use std::ops::Range;
 
-use openraft::type_config::alias::EntryOf;
-use openraft::{BasicNode, Config, EntryPayload, RaftMetrics, SnapshotPolicy};
-use raftwire_embedded::{Commands, Network};
-use raftwire_openraft_010::{
-    Forwarder, GroupId, Host, MemoryLog, Packing, Payload, Serde, member_of,
-};
-use raftwire_services::Shared;
-use raftwire_services::openraft::{Applies, Synced};
-use raftwire_services::openraft_010::{Machine, rival};
+use raftwire::raftpb::Message;
+use raftwire::transport::{Transport, TransportConfig};
+use raftwire::{ClusterId, MemberId};
+use raftwire_embedded::{Load, Network};
+use raftwire_services::{Shared, disk::Disk};
 
 use crate::ledger::Ledger;
-use crate::node::{Outcome, value};
-use crate::openraft_groups::define_groups;
-use crate::openraft_node::{Recorded, define_node, host_settings};
-use crate::production::{DISK, Disk};
-use others::{Client, ToLeader, answer_unary};
+use crate::node::Outcome;
+use crate::production::{self, TLS, peer_url};
 
-openraft::declare_raft_types!(pub(super) Types: D = Payload, R = ());
+/// A future that may fail, and that may move to another thread.
+pub(crate) trait Task<T = ()>: Future<Output = Outcome<T>> + Send {}
 
-type Raft = openraft::Raft<Types, Machine<Types, Ledger>>;
-type Metrics = RaftMetrics<Types>;
-type Command = Payload;
+impl<T, F: Future<Output = Outcome<T>> + Send> Task<T> for F {}
 
-define_node!();
-define_groups!();
+/// The `Raft` of one release of openraft, with the benchmark's types.
+pub(crate) trait Release: Clone + Send + Sync + 'static {
+    type Command: Send + 'static;
+    type Forwarder: Clone + Send + Sync + 'static;
+    type ToLeader: ToLeader<Self::Command>;
 
-pub(super) async fn start(
+    /// Starts a host, and on it a raft for each group.
+    fn on_raftwire(plan: &Plan, url: &str, listener: TcpListener) -> impl Task<Rafts<Self>>;
+
+    /// Starts a raft for each group, and the server of a rival network.
+    fn on_rival(plan: &Plan, listener: TcpListener) -> impl Task<Vec<Self>>;
+
+    /// Returns a function that makes the command for a key.
+    fn commands(
+        load: Load,
+        has_vector: bool,
+        network: Network,
+    ) -> Outcome<impl Fn(u64) -> Self::Command + Clone + Send + 'static>;
+
+    fn pack(commands: Vec<Self::Command>) -> Self::Command;
+
+    /// Founds the group on the hosts with these URLs, and returns when this node leads it.
+    fn found(&self, urls: &[String]) -> impl Task;
+
+    fn write(&self, command: Self::Command) -> impl Task;
+
+    fn forward(forwarder: &Self::Forwarder, command: Self::Command) -> impl Task;
+
+    /// Returns the index of the last entry that all nodes have. Only the leader knows it.
+    fn last_at_all_nodes(&self) -> impl Task<Option<u64>>;
+
+    /// Waits until all followers have all entries.
+    fn wait_for_followers(&self) -> impl Task;
+
+    fn purge_log(&self, last: u64) -> impl Task;
+
+    fn send_heartbeat(&self) -> impl Task;
+
+    fn set_ticks(&self, are_on: bool);
+}
+
+/// The connection of a rival network on which a follower forwards commands to the leader, one batch at a time.
+pub(crate) trait ToLeader<C>: Sized + Send + 'static {
+    fn connect(network: Network, url: &str) -> impl Task<Self>;
+
+    fn write(&mut self, commands: Vec<C>) -> impl Task;
+}
+
+/// The settings of a node's rafts.
+pub(crate) struct Plan {
     id: u64,
     network: Network,
-    shape: Commands,
-    listener: TcpListener,
-    url: &str,
+    /// It is `None` for a node with one raft.
+    groups: Option<u32>,
+    are_packed: bool,
+    heartbeat_ms: u64,
+    election_ms: Range<u64>,
+    has_ticks: bool,
+    /// A raft takes a snapshot after this many entries.
+    snapshot_entries: u64,
+    /// How many entries of its snapshot a raft keeps.
+    kept_entries: u64,
+    disk: Option<production::Disk>,
     ledger: Shared<Ledger>,
-) -> Outcome<Openraft> {
-    let config = config(id, shape.kept_entries());
-    let store = (Synced(MemoryLog::new(), DISK.get().cloned()), Machine::new(ledger, ()));
-    if network == Network::Raftwire {
-        let host = Host::start(host_settings(member_of(&id), url)?, listener)?;
-        let (raft, forwarder) = ours(id, network, &host, 0, config, store).await?;
-        return Ok(Openraft::on_raftwire(id, raft, shape, network, &host, forwarder));
-    }
-    let raft = on_rival(id, network, None, config, store).await?;
-    others::serve(id, network, raft.clone(), listener)?;
-    Ok(Openraft::on_other(id, raft, shape, network))
 }
 
-async fn ours(
-    id: u64,
-    _: Network,
-    host: &Host,
-    group: u32,
-    config: Arc<Config>,
-    (log, machine): Store,
-) -> Outcome<(Raft, Forwarder<Types>)> {
-    let network = host.network(GroupId(group.into()));
-    let raft = Raft::new(id, config, network.clone(), log, machine).await?;
-    network.serve(&raft);
-    Ok((raft.clone(), network.forwarder(&raft, Serde)))
+/// The rafts of a node, by their group.
+pub(crate) struct Rafts<R: Release> {
+    /// Only on raftwire does a raft have a forwarder.
+    all: Vec<(R, Option<R::Forwarder>)>,
+    /// This is `None` for the rival networks.
+    transport: Option<Transport<Message>>,
 }
 
-impl Recorded for EntryOf<Types> {
-    fn record(entries: &[Self]) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        for entry in entries {
-            bytes.extend_from_slice(&entry.log_id.index.to_le_bytes());
-            if let EntryPayload::Normal(Payload(value)) = &entry.payload {
-                bytes.extend_from_slice(value);
-            }
+impl Plan {
+    async fn start<R: Release>(&self, url: &str, listener: TcpListener) -> Outcome<Rafts<R>> {
+        use Network::{Encoded, Pipelined, Postcard, Raftwire};
+        if let Raftwire | Pipelined | Postcard | Encoded = self.network {
+            return R::on_raftwire(self, url, listener).await;
         }
-        bytes
+        let all = R::on_rival(self, listener).await?;
+        Ok(Rafts { all: all.into_iter().map(|raft| (raft, None)).collect(), transport: None })
+    }
+
+    fn group_ids(&self) -> Range<u32> {
+        0..self.groups.unwrap_or(1)
     }
 }
 
-/// Returns a function that makes a command. These commands are bytes, and have no key.
-fn commands(load: Load, _: bool, _: Network) -> Outcome<impl Fn(u64) -> Command + Clone> {
-    let value = value(load);
-    Ok(move |_| Payload(value.clone()))
+fn host_settings(id: MemberId, url: &str) -> Outcome<TransportConfig> {
+    let mut settings = TransportConfig::new(id, ClusterId(1));
+    settings.urls = vec![peer_url(url).parse()?];
+    settings.tls = TLS.get().cloned();
+    Ok(settings)
 }
 
-/// A pack begins with this byte, and no value does. The length and the bytes of each command follow.
-const PACK: u8 = 1;
+/// An entry of a log.
+trait Recorded: Sized {
+    /// Returns what goes to the disk in production.
+    fn record(entries: &[Self]) -> Vec<u8>;
+}
 
-fn pack(commands: Vec<Command>) -> Command {
-    let mut bytes = Vec::with_capacity(1 + commands.iter().map(|it| 8 + it.0.len()).sum::<usize>());
-    bytes.push(PACK);
-    for Payload(value) in commands {
-        bytes.extend_from_slice(&value.len().to_le_bytes());
-        bytes.extend_from_slice(&value);
+impl<E: Recorded> Disk<E> for production::Disk {
+    fn encode(&self, entries: &[E]) -> Vec<u8> {
+        E::record(entries)
     }
-    Payload(bytes.into())
-}
 
-impl Applies<EntryOf<Types>> for Ledger {
-    type Response = ();
-
-    fn apply(&mut self, entry: EntryOf<Types>) {
-        let EntryPayload::Normal(Payload(bytes)) = entry.payload else { return };
-        let index = entry.log_id.index;
-        let Some(mut rest) = bytes.strip_prefix(&[PACK]) else {
-            return self.record(index, 0, &bytes);
-        };
-        while let Some((length, tail)) = rest.split_first_chunk()
-            && let Some((value, tail)) = tail.split_at_checked(usize::from_le_bytes(*length))
-        {
-            self.record(index, 0, value);
-            rest = tail;
-        }
+    fn write(&self, bytes: Vec<u8>) -> impl Future<Output = io::Result<()>> + Send + 'static {
+        Self::write(self, bytes)
     }
 }

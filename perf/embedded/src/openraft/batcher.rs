@@ -7,8 +7,13 @@ use crate::node::Outcome;
 /// The limit of raftwire's packs.
 const PACK_BYTES_MAX: usize = 32 << 10;
 
-#[derive(Clone)]
 pub(super) struct Batcher<C>(mpsc::UnboundedSender<(C, oneshot::Sender<()>)>);
+
+impl<C> Clone for Batcher<C> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
 
 impl<C: Send + 'static> Batcher<C> {
     /// Starts a task that passes all commands that wait to `write`.

@@ -21,7 +21,7 @@ use crate::node::Outcome;
 
 /// A request or its answer.
 #[derive(Clone, PartialEq, Message, Serialize, Deserialize)]
-pub(super) struct Frame {
+pub(crate) struct Frame {
     /// The vote. Its index is 1 if it is committed, and 0 in a request for a vote.
     #[prost(message, optional, tag = "1")]
     vote: Option<Id>,

@@ -1,4 +1,4 @@
-//! What a node of raft-rs needs with the codec `protobuf`. `prost/raft_codec.rs` has the same for prost.
+//! What a node of raft-rs needs with the codec `protobuf`. `with_prost.rs` has the same for prost.
 
 use bytes::{BufMut, Bytes};
 use protobuf::{Message as _, ProtobufEnum};

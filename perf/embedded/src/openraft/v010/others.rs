@@ -23,17 +23,24 @@ use tonic::transport::Channel;
 use super::frame::Frame;
 use super::{Command, Raft, Types};
 use crate::node::{Outcome, outgoing};
+use crate::openraft::ToLeader;
 use crate::socket::Connector;
 use crate::{bare, grpc, unary};
 
 /// The nodes of this process.
 static LOCAL: Mutex<BTreeMap<u64, Raft>> = Mutex::new(BTreeMap::new());
 
-/// Offers a node to the others: on `listener`, and within this process.
-pub(super) fn serve(id: u64, network: Network, raft: Raft, listener: TcpListener) -> Outcome<()> {
+/// Offers a node to the others: on `listener`, and within this process. Only unary calls reach more than one group.
+pub(super) fn serve(
+    id: u64,
+    network: Network,
+    rafts: &[Raft],
+    listener: TcpListener,
+) -> Outcome<()> {
+    let raft = rafts.first().ok_or("there is no group")?.clone();
     lock(&LOCAL).insert(id, raft.clone());
     if network.is_unary() {
-        let rafts = Arc::<[_]>::from([raft]);
+        let rafts = Arc::<[_]>::from(rafts);
         let answer = move |request| answer_unary(rafts.clone(), network, request);
         return unary::serve(network, listener, answer);
     }
@@ -66,11 +73,7 @@ async fn answer_writes(raft: Raft, frame: Frame) -> Option<Frame> {
     log_ids.iter().all(Option::is_some).then(|| Frame::of_written(log_ids.into_iter().flatten()))
 }
 
-pub(super) async fn answer_unary(
-    rafts: Arc<[Raft]>,
-    network: Network,
-    request: Bytes,
-) -> Outcome<Bytes> {
+async fn answer_unary(rafts: Arc<[Raft]>, network: Network, request: Bytes) -> Outcome<Bytes> {
     let frame = Frame::read(network, request)?;
     let raft = rafts.get(frame.group as usize).ok_or("no such group")?;
     let answer = if frame.is_vote_request() {
@@ -90,14 +93,13 @@ impl unary::Client {
     }
 }
 
-/// The connection on which a follower forwards commands to the leader, one batch at a time.
-pub(super) enum ToLeader {
+pub(crate) enum Forwarding {
     Stream(UnboundedSender<Frame>, BoxStream<'static, Frame>),
     Unary(unary::Client),
 }
 
-impl ToLeader {
-    pub(super) async fn connect(network: Network, url: &str) -> Outcome<Self> {
+impl ToLeader<Command> for Forwarding {
+    async fn connect(network: Network, url: &str) -> Outcome<Self> {
         if network.is_unary() {
             return Ok(Self::Unary(unary::Client::new(network, url)?));
         }
@@ -105,7 +107,7 @@ impl ToLeader {
         Ok(Self::Stream(sender, Streams::new(network, url)?.open(frames).await?))
     }
 
-    pub(super) async fn write(&mut self, commands: Vec<Command>) -> Outcome<()> {
+    async fn write(&mut self, commands: Vec<Command>) -> Outcome<()> {
         match self {
             Self::Stream(sender, answers) => {
                 sender.send(Frame::of_writes(commands))?;
