@@ -7,7 +7,7 @@
 
 use raft::eraftpb::Entry;
 use raft::{RawNode, StateRole, storage::MemStorage};
-use raftwire::transport::{Call, Driver, PeerUrl, Transport};
+use raftwire::transport::{Call, Driver, Transport};
 use raftwire::{ClusterId, MemberId};
 use raftwire_raft_rs_any::{
     Input, Network, Reply, WireMessage, answer_calls, config, declare_raft,
@@ -137,7 +137,6 @@ fn main() -> Result<(), Box<dyn Error>> {
     let driver = Driver::start()?;
     let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let addresses = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
-    let urls: [PeerUrl; 3] = addresses.map(|address| format!("http://{address}").parse().unwrap());
     let mut clients = Vec::new();
     for (id, listener) in (1..).zip(listeners) {
         let (sender, work) = mpsc::channel();
@@ -152,8 +151,8 @@ fn main() -> Result<(), Box<dyn Error>> {
             });
         }
         transport.serve(listener)?;
-        for (peer, url) in (1..).zip(&urls).filter(|(peer, _)| *peer != id) {
-            transport.add_peer(MemberId(peer), std::slice::from_ref(url))?;
+        for (peer, address) in (1..).zip(addresses) {
+            network.set_peer(peer, address)?;
         }
         clients.push(Client { id: MemberId(id), transport: transport.clone(), driver: &driver });
 

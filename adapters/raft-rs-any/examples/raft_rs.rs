@@ -8,7 +8,7 @@
 
 use raft::eraftpb::{Entry, Message, MessageType, Snapshot};
 use raft::{RawNode, storage::MemStorage};
-use raftwire::transport::{Driver, PeerUrl};
+use raftwire::transport::Driver;
 use raftwire::{ClusterId, MemberId};
 use raftwire_raft_rs_any::{Network, config, declare_raft};
 use std::collections::BTreeMap;
@@ -88,17 +88,16 @@ fn main() {
     let (sender, inputs) = mpsc::channel();
     let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let addresses = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
-    let urls: [PeerUrl; 3] = addresses.map(|address| format!("http://{address}").parse().unwrap());
 
     let start = |id: u64, disk: Disk| {
         let sender = sender.clone();
         let deliver = move |input| drop(sender.send((id, input)));
         let settings = config(MemberId(id), ClusterId(7));
         let network = Network::<MyRaft>::start(settings, driver.handle(), deliver).unwrap();
-        let transport = network.transport();
-        transport.serve(listeners[usize::try_from(id).unwrap() - 1].try_clone().unwrap()).unwrap();
-        for (peer, url) in (1..).zip(&urls).filter(|(peer, _)| *peer != id) {
-            transport.add_peer(MemberId(peer), std::slice::from_ref(url)).unwrap();
+        let listener = &listeners[usize::try_from(id).unwrap() - 1];
+        network.transport().serve(listener.try_clone().unwrap()).unwrap();
+        for (peer, address) in (1..).zip(addresses) {
+            network.set_peer(peer, address).unwrap();
         }
         let config = raft::Config { id, applied: disk.applied, ..Default::default() };
         let logger = slog::Logger::root(slog::Discard, slog::o!());

@@ -1,6 +1,6 @@
 //! The appends to a follower with an unmodified raft-rs.
 
-use crate::{ALLOCATOR, Unmodified, raw_node};
+use crate::{ALLOCATOR, Unmodified, raw_node, three_voters};
 use bytes::{Buf, BufMut, Bytes};
 use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{RawNode, storage::MemStorage};
@@ -12,7 +12,7 @@ use raftwire_testkit::alone;
 use std::time::Instant;
 
 fn follower() -> RawNode<MemStorage> {
-    raw_node(2, MemStorage::new_with_conf_state((vec![1, 2, 3], vec![])))
+    raw_node(2, three_voters())
 }
 
 fn append(from: u64, term: u64, index: u64, count: u64) -> Message {

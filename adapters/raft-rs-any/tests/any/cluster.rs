@@ -50,6 +50,10 @@ pub(crate) struct Node {
 }
 
 impl Node {
+    pub(crate) const fn new(host: Host, raw: Raw) -> Self {
+        Self { host, raw, applied: Vec::new() }
+    }
+
     pub(crate) fn turn(&mut self) {
         let Self { host: Host { network, inputs, .. }, raw, applied } = self;
         inputs.try_iter().for_each(|input| drop(input.apply(raw)));
@@ -87,8 +91,7 @@ pub(crate) async fn join_and_catch_up(replica_on: fn(u64) -> u64) {
     let host = Host::start(1, |it| it.has_groups = has_groups);
     let (network, url) = (host.network.clone(), host.url.clone());
     let log = MemStorage::new_with_conf_state((vec![replica_on(1)], vec![]));
-    let mut nodes =
-        vec![Node { host, raw: raw_node(replica_on(1), log.clone()), applied: Vec::new() }];
+    let mut nodes = vec![Node::new(host, raw_node(replica_on(1), log.clone()))];
     nodes[0].raw.campaign().unwrap();
     nodes[0].raw.propose(Vec::new(), "early".into()).unwrap();
     run_until(&mut nodes, |node| node.applied.len() == 2).await;
@@ -106,11 +109,7 @@ pub(crate) async fn join_and_catch_up(replica_on: fn(u64) -> u64) {
     let answer = call_address(config, &url, "join", address.into(), PATIENCE).await.unwrap();
     let id = String::from_utf8_lossy(&answer).parse().unwrap();
     let host = Host::on(listener, id, |it| it.has_groups = has_groups);
-    nodes.push(Node {
-        host,
-        raw: raw_node(replica_on(id), MemStorage::new()),
-        applied: Vec::new(),
-    });
+    nodes.push(Node::new(host, raw_node(replica_on(id), MemStorage::new())));
 
     let mut change = ConfChange { node_id: replica_on(id), ..ConfChange::default() };
     change.set_change_type(ConfChangeType::AddNode);

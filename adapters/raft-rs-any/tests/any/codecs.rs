@@ -11,6 +11,7 @@ use raft::storage::MemStorage;
 use raftwire::buf::{Pool, PoolConfig, WriteQueue};
 use raftwire::codec::msgappv2::Encoder;
 use raftwire::raftpb::RaftMessage;
+use raftwire::transport::TransportConfig;
 use raftwire_raft_rs_any::{ClusterId, MemberId, RaftCrate, config};
 use raftwire_testkit::{alone, until};
 use std::time::Duration;
@@ -87,17 +88,17 @@ fn prost_costs_the_sender_no_copy() {
     assert_eq!(Prost::to_wire(message).entries()[0].data.as_ref().unwrap().as_ptr(), address);
 }
 
-#[tokio::test]
-async fn inputs_with_prost_count_against_the_pool_until_they_are_converted() {
-    const BUDGET: usize = 4 << 20;
-    const DATA_BYTES: usize = 64 << 10;
+const BUDGET: usize = 4 << 20;
+
+/// Returns a leader with open streams, and a follower whose pool has [`BUDGET`].
+async fn pair_with_budget<R: RaftCrate>() -> [Host<R>; 2] {
     let mut pool = PoolConfig::default();
     pool.budget_bytes = BUDGET;
-    let patient = |it: &mut raftwire::transport::TransportConfig| {
+    let patient = |it: &mut TransportConfig| {
         (it.timeouts.read, it.timeouts.write) = (Duration::from_secs(60), Duration::from_secs(60));
     };
-    let leader = Host::<Prost>::start(1, patient);
-    let follower = Host::<Prost>::start(2, |it| {
+    let leader = Host::start(1, patient);
+    let follower = Host::start(2, |it| {
         patient(it);
         it.pool = Pool::new(pool);
     });
@@ -105,7 +106,13 @@ async fn inputs_with_prost_count_against_the_pool_until_they_are_converted() {
     follower.network.set_peer(1, &leader.url).unwrap();
     let streams = || leader.network.transport().peer(MemberId(2)).unwrap().streams;
     until(|| streams().iter().all(|it| it.is_outgoing_open).then_some(())).await;
+    [leader, follower]
+}
 
+#[tokio::test]
+async fn inputs_with_prost_count_against_the_pool_until_they_are_converted() {
+    const DATA_BYTES: usize = 64 << 10;
+    let [leader, follower] = pair_with_budget::<Prost>().await;
     let count = 4 * BUDGET / DATA_BYTES;
     leader.network.send(vec![append(1, DATA_BYTES); count]);
     let mut waiting = vec![follower.input().await];
@@ -123,15 +130,7 @@ async fn inputs_with_prost_count_against_the_pool_until_they_are_converted() {
 
 #[tokio::test]
 async fn a_log_with_protobuf_may_keep_more_than_the_pool() {
-    let mut pool = PoolConfig::default();
-    pool.budget_bytes = 4 << 20;
-    let leader = Host::<Build>::start(1, |_| {});
-    let follower = Host::<Build>::start(2, |it| it.pool = Pool::new(pool));
-    leader.network.set_peer(2, &follower.url).unwrap();
-    follower.network.set_peer(1, &leader.url).unwrap();
-    let streams = || leader.network.transport().peer(MemberId(2)).unwrap().streams;
-    until(|| streams().iter().all(|it| it.is_outgoing_open).then_some(())).await;
-
+    let [leader, follower] = pair_with_budget::<Build>().await;
     let entry = raft::eraftpb::Entry { index: 1, data: vec![7; 64 << 10].into(), ..<_>::default() };
     let (msg_type, entries) = (MessageType::MsgAppend, vec![entry].into());
     let append = Message { msg_type, from: 1, to: 2, entries, ..Message::default() };

@@ -18,7 +18,9 @@ mod with_prost;
 
 use cluster::Host;
 use raft::eraftpb::{Message, MessageType};
+use raft::storage::MemStorage;
 use raftwire_raft_rs_any::{Input, RaftCrate, declare_raft};
+use raftwire_testkit::links::Links;
 use raftwire_testkit::{CountingAllocator, until};
 
 #[global_allocator]
@@ -28,9 +30,16 @@ declare_raft!(Build = raft, protobuf);
 declare_raft!(Unmodified = raft, protobuf, unmodified);
 declare_raft!(Prost = crate::with_prost, prost);
 
-fn raw_node(id: u64, log: raft::storage::MemStorage) -> cluster::Raw {
-    let logger = slog::Logger::root(slog::Discard, slog::o!());
-    raft::RawNode::new(&raft::Config::new(id), log, &logger).unwrap()
+fn raw_node(id: u64, log: MemStorage) -> cluster::Raw {
+    raw_node_with(&raft::Config::new(id), log)
+}
+
+fn raw_node_with(config: &raft::Config, log: MemStorage) -> cluster::Raw {
+    raft::RawNode::new(config, log, &slog::Logger::root(slog::Discard, slog::o!())).unwrap()
+}
+
+fn three_voters() -> MemStorage {
+    MemStorage::new_with_conf_state((vec![1, 2, 3], vec![]))
 }
 
 fn message(msg_type: MessageType, from: u64, to: u64) -> Message {
@@ -41,6 +50,16 @@ fn message(msg_type: MessageType, from: u64, to: u64) -> Message {
         message.entries.push_default();
     }
     message
+}
+
+impl Host {
+    /// Starts a host on a simulated network. It knows the hosts 1 to `peers`.
+    fn linked(links: &Links, id: u64, peers: u64) -> Self {
+        let host = Self::start(id, |it| links.configure(it));
+        links.plug(id, host.network.transport());
+        (1..=peers).for_each(|peer| host.network.set_peer(peer, Links::address(peer)).unwrap());
+        host
+    }
 }
 
 impl<R: RaftCrate> Host<R> {

@@ -1,9 +1,8 @@
 //! Forwarded proposals arrive in order, at most once, and never long after they were made.
 
 use crate::cluster::{Host, Node};
-use crate::message;
+use crate::{message, raw_node_with, three_voters};
 use raft::eraftpb::MessageType::MsgPropose;
-use raft::storage::MemStorage;
 use raftwire::transport::PeerStats;
 use raftwire_raft_rs_any::{Input, MemberId};
 use raftwire_testkit::links::Links;
@@ -14,12 +13,6 @@ use tokio::time::{Instant, sleep};
 const TURN: Duration = Duration::from_millis(10);
 const TURNS_PER_TICK: u32 = 10;
 const MIB: usize = 1 << 20;
-
-fn host_on(links: &Links, id: u64) -> Host {
-    let host = Host::start(id, |it| links.configure(it));
-    links.plug(id, host.network.transport());
-    host
-}
 
 /// Three voters. Node 1 leads, and node 2 has the next shortest election timeout.
 struct Cluster {
@@ -33,8 +26,6 @@ impl Cluster {
     async fn start(bytes_per_second: usize) -> Self {
         let links = Links::with_rate(u32::try_from(bytes_per_second).unwrap(), TURN / 10);
         let nodes = [1, 2, 3].map(|id| {
-            let host = host_on(&links, id);
-            (1..=3).for_each(|peer| host.network.set_peer(peer, Links::address(peer)).unwrap());
             let ticks = 20 * usize::try_from(id).unwrap();
             let config = raft::Config {
                 min_election_tick: ticks,
@@ -43,9 +34,7 @@ impl Cluster {
                 max_size_per_msg: 64 << 10,
                 ..raft::Config::new(id)
             };
-            let log = MemStorage::new_with_conf_state((vec![1, 2, 3], vec![]));
-            let logger = slog::Logger::root(slog::Discard, slog::o!());
-            Node { host, raw: raft::RawNode::new(&config, log, &logger).unwrap(), applied: vec![] }
+            Node::new(Host::linked(&links, id, 3), raw_node_with(&config, three_voters()))
         });
         let mut cluster = Self { nodes, leader_busy_until: Instant::now(), turns: 0 };
         // This ends between two heartbeats.
@@ -170,7 +159,7 @@ async fn proposals_of_any_sizes_keep_their_order_on_a_slow_link() {
 #[tokio::test(start_paused = true)]
 async fn proposals_that_wait_to_be_posted_move_to_a_new_stream_in_their_order() {
     let links = Links::new(100, Duration::from_millis(50));
-    let [leader, follower] = [1, 2].map(|id| host_on(&links, id));
+    let [leader, follower] = [1, 2].map(|id| Host::linked(&links, id, 0));
     let propose = |value| {
         let mut proposal = message(MsgPropose, 2, 1);
         proposal.entries[0].data = vec![value].into();

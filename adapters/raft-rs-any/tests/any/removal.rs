@@ -1,10 +1,9 @@
 //! A follower is removed while it runs, with raft-rs's default settings.
 
 use crate::cluster::{Host, Node};
-use crate::{message, raw_node};
+use crate::{message, raw_node, three_voters};
 use protobuf::Message as _;
 use raft::eraftpb::{ConfChange, ConfChangeType, EntryType, MessageType};
-use raft::storage::MemStorage;
 use raftwire_raft_rs_any::{Input, MemberId};
 use raftwire_testkit::links::Links;
 use std::time::Duration;
@@ -13,32 +12,22 @@ use tokio::time::sleep;
 /// Returns whether node 3 has learned of its removal, and the terms that have passed on node 1 within a minute.
 async fn remove_follower(misses_it: bool, on_removal: fn(&Host, MemberId)) -> (bool, u64) {
     let links = Links::new(1000, Duration::from_millis(1));
-    let mut nodes = [1, 2, 3].map(|id| {
-        let host = Host::start(id, |it| links.configure(it));
-        links.plug(id, host.network.transport());
-        for other in (1..=3).filter(|other| *other != id) {
-            host.network.set_peer(other, Links::address(other)).unwrap();
-        }
-        let log = MemStorage::new_with_conf_state((vec![1, 2, 3], vec![]));
-        Node { host, raw: raw_node(id, log), applied: Vec::new() }
-    });
+    let mut nodes =
+        [1, 2, 3].map(|id| Node::new(Host::linked(&links, id, 3), raw_node(id, three_voters())));
+    let follower = nodes[2].host.network.transport().clone();
     nodes[0].raw.campaign().unwrap();
     let mut term = 0;
     for turn in 0..6500 {
         match turn {
-            490 if misses_it => {
-                [1, 2]
-                    .into_iter()
-                    .for_each(|id| nodes[2].host.network.transport().cut_peer(MemberId(id)));
+            490 if misses_it => (1..=2).for_each(|id| follower.cut_peer(MemberId(id))),
+            500 => {
+                let mut change = ConfChange { node_id: 3, ..ConfChange::default() };
+                change.set_change_type(ConfChangeType::RemoveNode);
+                nodes[0].raw.propose_conf_change(Vec::new(), change).unwrap();
+                term = nodes[0].raw.raft.term;
             }
-            550 => (1..=2).for_each(|id| nodes[2].host.network.transport().mend_peer(MemberId(id))),
+            550 => (1..=2).for_each(|id| follower.mend_peer(MemberId(id))),
             _ => {}
-        }
-        if turn == 500 {
-            let mut change = ConfChange { node_id: 3, ..ConfChange::default() };
-            change.set_change_type(ConfChangeType::RemoveNode);
-            nodes[0].raw.propose_conf_change(Vec::new(), change).unwrap();
-            term = nodes[0].raw.raft.term;
         }
         for node in &mut nodes {
             if turn % 10 == 0 {
@@ -73,12 +62,7 @@ async fn a_banned_follower_that_has_missed_its_removal_causes_no_election() {
 #[tokio::test(start_paused = true)]
 async fn a_forgotten_node_can_be_added_again() {
     let links = Links::new(1000, Duration::from_millis(1));
-    let [one, two] = [1, 2].map(|id| {
-        let host: Host = Host::start(id, |it| links.configure(it));
-        links.plug(id, host.network.transport());
-        host.network.set_peer(3 - id, Links::address(3 - id)).unwrap();
-        host
-    });
+    let [one, two] = [1, 2].map(|id| Host::linked(&links, id, 2));
     one.network.transport().forget_peer(MemberId(2));
     sleep(Duration::from_secs(30)).await;
     one.network.set_peer(2, Links::address(2)).unwrap();

@@ -1,6 +1,7 @@
 //! A follower catches up over a slow link, and gets each entry about once.
 
 use crate::cluster::{Host, Node};
+use crate::raw_node_with;
 use raft::eraftpb::MessageType::MsgAppend;
 use raft::storage::MemStorage;
 use raftwire_raft_rs_any::{Input, MemberId};
@@ -49,8 +50,7 @@ impl Pair {
             host.network.set_replica(replica(3 - id), MemberId(3 - id)).unwrap();
             let log = MemStorage::new_with_conf_state((vec![replica(1)], vec![replica(2)]));
             let config = raft::Config { max_size_per_msg, ..raft::Config::new(replica(id)) };
-            let logger = slog::Logger::root(slog::Discard, slog::o!());
-            Node { host, raw: raft::RawNode::new(&config, log, &logger).unwrap(), applied: vec![] }
+            Node::new(host, raw_node_with(&config, log))
         });
         nodes[0].raw.campaign().unwrap();
         nodes[0].turn();

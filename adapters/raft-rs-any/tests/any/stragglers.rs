@@ -1,6 +1,6 @@
 //! The appends to a follower that the quorum does not need, with three nodes of raft-rs on a paused clock.
 
-use crate::{Unmodified, raw_node};
+use crate::{Unmodified, raw_node, three_voters};
 use raft::eraftpb::Message;
 use raft::{RawNode, storage::MemStorage};
 use raftwire::transport::{StreamKind, TransportConfig};
@@ -37,8 +37,7 @@ impl Cluster {
             let network = Network::start(config, &Handle::current(), deliver).unwrap();
             (1..=3).for_each(|peer| network.set_peer(peer, Links::address(peer)).unwrap());
             lan.plug(id, network.transport());
-            let log = MemStorage::new_with_conf_state((vec![1, 2, 3], vec![]));
-            nodes.push((raw_node(id, log), network));
+            nodes.push((raw_node(id, three_voters()), network));
         }
         sleep(1000 * MS).await;
         lan.delay(2, 100);

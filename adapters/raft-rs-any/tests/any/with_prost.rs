@@ -1,4 +1,4 @@
-//! Stands in for raft-rs with `prost-codec`, which the workspace cannot have. `tests/builds` tests the real one.
+//! Stands in for raft-rs with `prost-codec`, which the workspace cannot have. `other_build.rs` tests the real one.
 
 pub(crate) use raft::{Error, ProgressState, Result, SnapshotStatus, StateRole, Storage};
 use std::ops::{Deref, DerefMut};

@@ -1,10 +1,8 @@
-//! Tests one build of raft-rs with prost. `.ci/run raft-rs-builds` compiles this program for each build.
+//! A program that tests one build of raft-rs with prost. `.ci/run raft-rs-builds` compiles it for each build.
 //!
 //! The workspace cannot have them, because raft-rs does not compile with both codecs.
 
-#[path = "../any/cluster.rs"]
 mod cluster;
-#[path = "../any/samples.rs"]
 mod samples;
 
 raftwire_raft_rs_any::declare_raft!(Build = raft, prost);
