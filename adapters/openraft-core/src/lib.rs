@@ -77,8 +77,10 @@ pub use format::Serde;
 #[cfg(feature = "__fuzzing")]
 pub use format::TARGETS as FUZZ_TARGETS;
 pub use format::{BoxError, Format, Prost, Raw, RoundTrip};
-pub use forwarder::Packing;
+pub use forwarder::{Forwarder, Packing};
 pub use host::config::HostConfig;
+pub use host::handle::Host;
 pub use host::method::Method;
 pub use traits::{NodeAddress, SnapshotData};
 pub use wire::id::{NodeId, member_of};
+pub use wire::release::AppTypes;

@@ -1,10 +1,10 @@
 //! Sends a snapshot. It has no deadline of its own: the transport ends a transfer that stands still.
 
 use super::target::{RpcFailure, Target};
-use crate::format::BoxError;
 use crate::host::calls::Kind;
 use crate::wire::Codec;
 use crate::wire::release::Release;
+use crate::wire::votes::VoteAnswer;
 use raftwire::raftpb::Message;
 use raftwire::transport::internal::LazyTimer;
 use raftwire::transport::{SentSnapshot, SnapshotBody};
@@ -16,16 +16,15 @@ const ANSWER_TIME_MIN: Duration = Duration::from_secs(2);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 
 impl<R: Release> Target<R> {
-    /// Sends a snapshot or a chunk of one. Returns what `read` finds in the answer, which the node sends once it has
+    /// Sends a snapshot or a chunk of one. Returns the answer, which the node sends once it has
     /// installed or refused the data. The transfer is cancelled if the future is dropped, or if `is_refusal` is true for an answer.
-    pub(crate) async fn send_snapshot<T>(
+    pub(crate) async fn send_snapshot(
         &self,
         mut request: Message,
         body: SnapshotBody,
         within: Duration,
-        read: impl FnOnce(&Codec<R>, &Message) -> Result<T, BoxError>,
-        is_refusal: impl FnOnce(&T) -> bool,
-    ) -> Result<T, RpcFailure<R::Id>> {
+        is_refusal: impl FnOnce(&VoteAnswer<R>) -> bool,
+    ) -> Result<VoteAnswer<R>, RpcFailure<R::Id>> {
         self.check()?;
         let local = &*self.local;
         let call = local.calls.open(self.member, Kind::Snapshot);
@@ -45,7 +44,8 @@ impl<R: Release> Target<R> {
             }
             answer = call.answer(&mut timer, None) => answer,
         };
-        let answer = self.read_answer(answer.ok_or_else(|| self.timed_out(within))?, read)?;
+        let answer = answer.ok_or_else(|| self.timed_out(within))?;
+        let answer = self.read_answer(answer, Codec::read_vote_answer)?;
         if !is_refusal(&answer) {
             confirmed().await?;
         }

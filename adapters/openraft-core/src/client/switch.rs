@@ -4,9 +4,9 @@
 
 use super::target::{RpcFailure, Target};
 use crate::group::local_node::LocalNode;
-use crate::host::groups::BoxFuture;
 use crate::mutex::lock;
 use crate::wire::release::Release;
+use futures_util::future::BoxFuture;
 use std::fmt;
 use std::time::Duration;
 use tokio::task::JoinSet;

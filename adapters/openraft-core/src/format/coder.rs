@@ -3,7 +3,6 @@
 use super::error::FormatError;
 use super::traits::{BoxError, Check, Format, Write};
 use bytes::{Bytes, BytesMut};
-use std::fmt;
 
 /// The functions of a format for one type. Their errors have no value of the application.
 pub(crate) struct Coder<T> {
@@ -59,9 +58,3 @@ impl<T> Clone for Coder<T> {
 }
 
 impl<T> Copy for Coder<T> {}
-
-impl<T> fmt::Debug for Coder<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(std::any::type_name::<T>())
-    }
-}

@@ -25,7 +25,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
-impl<R: Release, T: Send + 'static> Shared<R, T> {
+impl<R: Release> Shared<R> {
     /// Adds a write, and returns its number.
     ///
     /// If this also returns the command, the caller passes the command to raft itself. That saves a wake-up.
@@ -71,7 +71,7 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
 
     fn send(
         &self,
-        order: &mut WriteOrder<R, T>,
+        order: &mut WriteOrder<R>,
         number: u64,
         target: Arc<WriteTarget<R>>,
         copy: Option<Checked<R>>,
@@ -143,7 +143,7 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
     }
 
     /// Takes the result of this node's raft.
-    pub(super) fn written(&self, number: u64, written: Written<R::LogId, T>) {
+    pub(super) fn written(&self, number: u64, written: Written<R>) {
         use {Failure::*, NotWritten::*};
         self.end(&mut lock(&self.order), number, |target| match written {
             Ok((log_id, response)) => Ok(Outcome::Written(log_id, response)),
@@ -156,9 +156,9 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
     /// Ends the attempt of a write.
     fn end(
         &self,
-        order: &mut WriteOrder<R, T>,
+        order: &mut WriteOrder<R>,
         number: u64,
-        result: impl FnOnce(&Arc<WriteTarget<R>>) -> Result<Outcome<R, T>, Failure>,
+        result: impl FnOnce(&Arc<WriteTarget<R>>) -> Result<Outcome<R>, Failure>,
     ) {
         let Some((target, _)) = order.writes.get(&number).and_then(|it| it.attempt.as_ref()) else {
             return;
@@ -190,7 +190,7 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
     }
 
     /// Removes a write, whether or not it has ended. Afterwards it is not sent.
-    pub(super) fn leave(&self, number: u64) -> Outcome<R, T> {
+    pub(super) fn leave(&self, number: u64) -> Outcome<R> {
         let order = &mut *lock(&self.order);
         let Some(write) = order.remove(number) else { return Outcome::NotTaken(None) };
         let is_withdrawn = self.withdraw(number, &write, true);
@@ -213,7 +213,7 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
     }
 
     /// Returns whether an attempt was under way, and is now certain to reach no log.
-    fn withdraw(&self, number: u64, write: &Write<R, T>, cancels: bool) -> bool {
+    fn withdraw(&self, number: u64, write: &Write<R>, cancels: bool) -> bool {
         match (&write.state, write.attempt.as_ref().and_then(|it| it.0.route)) {
             (State::Called(id), Some(route)) => {
                 self.local.host.transport.withdraw_call(route, *id, (&self.sink, number), cancels)
@@ -289,16 +289,16 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
     }
 }
 
-fn overtaken<R: Release, T>(error: Option<Error>) -> Outcome<R, T> {
+fn overtaken<R: Release>(error: Option<Error>) -> Outcome<R> {
     let reason = "the command is not sent again, because a later write may have overtaken it";
     let cause = error.map(|it| format!(". Its attempt has failed at {it}")).unwrap_or_default();
     Outcome::Failed(Error::local(ErrorKind::Unavailable, reason).followed_by(&cause))
 }
 
 /// Finds the next leader for the waiting writes after each refusal or election. Ends when the forwarder is dropped.
-pub(super) async fn run<R: Release, T: Send + 'static>(
-    shared: Weak<Shared<R, T>>,
-    raft: Arc<dyn LocalRaft<R, T>>,
+pub(super) async fn run<R: Release>(
+    shared: Weak<Shared<R>>,
+    raft: Arc<dyn LocalRaft<R>>,
     mut wakes: mpsc::Receiver<()>,
 ) {
     let (mut leader, mut due, mut has_stopped) = (None, None, false);

@@ -9,13 +9,14 @@ use super::order::{Checked, Command};
 use super::packing::{Packing, pack_length};
 use super::shared::{Owner, Remote, Request, Shared, catch_panic, detach};
 use crate::format::SPARES;
-use crate::host::groups::{BoxFuture, Forwarded, OpenWrite};
+use crate::host::groups::{Forwarded, OpenWrite};
 use crate::mutex::lock;
 use crate::wire::forwarded::Answer;
 use crate::wire::one_line;
 use crate::wire::release::Release;
 use bytes::Bytes;
 use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use prost::Message;
 use raftwire::transport::Call;
@@ -31,9 +32,9 @@ use tokio::time::Instant;
 const BATCH_WRITES_MAX: usize = 1024;
 
 /// Runs the intake of a forwarder. Ends when the forwarder is dropped.
-pub(super) async fn run<R: Release, T: Send + 'static>(
-    forwarder: Weak<Shared<R, T>>,
-    raft: Arc<dyn LocalRaft<R, T>>,
+pub(super) async fn run<R: Release>(
+    forwarder: Weak<Shared<R>>,
+    raft: Arc<dyn LocalRaft<R>>,
     mut queue: mpsc::UnboundedReceiver<Request<R>>,
 ) {
     let (forwarder, raft) = (&forwarder, &*raft);
@@ -109,7 +110,7 @@ async fn let_others_run() {
     .await;
 }
 
-impl<R: Release, T: Send + 'static> Shared<R, T> {
+impl<R: Release> Shared<R> {
     fn is_wanted(&self, owner: &Owner<R>) -> bool {
         match owner {
             Owner::Own(number, _) => lock(&self.order).command(*number).is_some(),
@@ -155,7 +156,7 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
         }
     }
 
-    fn reply(self: &Arc<Self>, owner: Owner<R>, written: Written<R::LogId, T>) {
+    fn reply(self: &Arc<Self>, owner: Owner<R>, written: Written<R>) {
         let mut remote = match owner {
             Owner::Own(number, _) => return self.written(number, written),
             Owner::Remote(remote) => remote,
@@ -174,7 +175,7 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
         });
     }
 
-    fn encode_answer(&self, written: &Written<R::LogId, T>) -> Result<Bytes, String> {
+    fn encode_answer(&self, written: &Written<R>) -> Result<Bytes, String> {
         let answer = match written {
             Ok((log_id, response)) => catch_panic(|| {
                 let response = SPARES.encoder(self.responses).encode_checked(response);
@@ -192,19 +193,19 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
 }
 
 /// The callers of a batch of entries.
-struct Owners<R: Release, T> {
-    packing: Option<Packing<R::Command, T>>,
+struct Owners<R: Release> {
+    packing: Option<Packing<R::Command, R::Response>>,
     /// Each caller, with the number of commands in its entry.
     all: VecDeque<(Owner<R>, usize)>,
 }
 
-impl<R: Release, T: Send + 'static> Shared<R, T> {
+impl<R: Release> Shared<R> {
     /// Returns the entries for these commands, in their order.
     fn pack(
         self: &Arc<Self>,
-        packing: Option<Packing<R::Command, T>>,
+        packing: Option<Packing<R::Command, R::Response>>,
         commands: Vec<(Owner<R>, Checked<R>)>,
-    ) -> (Vec<R::Command>, Owners<R, T>) {
+    ) -> (Vec<R::Command>, Owners<R>) {
         let (mut entries, mut all) =
             (Vec::with_capacity(commands.len()), VecDeque::with_capacity(commands.len()));
         let mut commands = commands.into_iter();
@@ -244,13 +245,9 @@ impl<R: Release, T: Send + 'static> Shared<R, T> {
     }
 }
 
-impl<R: Release, T> Owners<R, T> {
+impl<R: Release> Owners<R> {
     /// Splits the result of the next entry, and calls `reply` once for each of its commands.
-    fn share(
-        &mut self,
-        written: Written<R::LogId, T>,
-        mut reply: impl FnMut(Owner<R>, Written<R::LogId, T>),
-    ) {
+    fn share(&mut self, written: Written<R>, mut reply: impl FnMut(Owner<R>, Written<R>)) {
         let count = self.all.front().map_or(0, |it| it.1);
         let mut reply = |written| self.all.pop_front().map(|it| reply(it.0, written)).unwrap_or(());
         let error = match (written, self.packing.filter(|_| count > 1)) {
@@ -273,7 +270,7 @@ impl<R: Release, T> Owners<R, T> {
     }
 }
 
-impl<R: Release, T: Send + 'static> Forwarded for Shared<R, T> {
+impl<R: Release> Forwarded for Shared<R> {
     fn write(&self, call: Call, open: OpenWrite) {
         let owner = Owner::Remote(Remote { call: Some(call), _open: open });
         let _ = self.intake.send(Request { owner, copy: None });

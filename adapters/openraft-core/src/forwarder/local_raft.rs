@@ -1,23 +1,23 @@
 //! The forwarder's interface to the raft of this node. Each release implements it.
 
 use crate::format::BoxError;
-use crate::host::groups::BoxFuture;
-use crate::wire::release::Release;
+use crate::wire::release::{AppTypes, Release};
+use futures_util::future::BoxFuture;
 
-/// The raft of this node, whose responses are of type `T`.
-pub(crate) trait LocalRaft<R: Release, T>: Send + Sync {
+/// The raft of this node.
+pub(crate) trait LocalRaft<R: Release>: Send + Sync {
     fn current_leader(&self) -> Option<R::Id>;
 
     /// Waits for a leader other than `old`. Returns `None` if the raft has stopped.
     fn leader<'a>(&'a self, old: Option<&'a R::Id>) -> BoxFuture<'a, Option<R::Id>>;
 
-    fn write(&self, command: R::Command) -> BoxFuture<'_, Written<R::LogId, T>>;
+    fn write(&self, command: R::Command) -> BoxFuture<'_, Written<R>>;
 
     /// Writes each command as an entry, and calls `answer` exactly once for each.
     fn write_all<'a>(
         &'a self,
         commands: Vec<R::Command>,
-        answer: Answers<'a, R::LogId, T>,
+        answer: Answers<'a, R>,
     ) -> BoxFuture<'a, ()>;
 
     /// Waits until the raft has stored or refused all earlier writes, or has stopped. Only called if it [syncs each entry](Release::SYNCS_EACH_ENTRY).
@@ -39,10 +39,10 @@ pub(crate) trait LocalRaft<R: Release, T>: Send + Sync {
 }
 
 /// The log id and the response of a command.
-pub(crate) type Written<L, T> = Result<(L, T), NotWritten>;
+pub(crate) type Written<R> = Result<(<R as Release>::LogId, <R as AppTypes>::Response), NotWritten>;
 
 /// Takes one result for each command, in the order of the commands.
-pub(crate) type Answers<'a, L, T> = &'a mut (dyn FnMut(Written<L, T>) + Send);
+pub(crate) type Answers<'a, R> = &'a mut (dyn FnMut(Written<R>) + Send);
 
 #[derive(Clone, Debug)]
 pub(crate) enum NotWritten {

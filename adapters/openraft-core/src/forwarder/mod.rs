@@ -44,37 +44,39 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// A longer timeout could overflow the clock.
 const TIMEOUT_MAX: Duration = Duration::from_hours(24 * 365 * 30);
 
-/// The implementation behind the `Forwarder` of each release. `Forwarder` documents the methods.
-pub(crate) struct SharedForwarder<R: Release, T> {
-    shared: Arc<Shared<R, T>>,
-    pub(crate) timeout: Duration,
+/// The forwarder for the release and the types `R`. The module of each release has an alias.
+#[expect(private_bounds, reason = "applications use the alias of their release")]
+pub struct Forwarder<R: Release> {
+    shared: Arc<Shared<R>>,
+    timeout: Duration,
 }
 
 /// The number of an open write. Dropping it cancels the write.
-struct CancelOnDrop<'a, R: Release, T: Send + 'static>(&'a Shared<R, T>, Option<u64>);
+struct CancelOnDrop<'a, R: Release>(&'a Shared<R>, Option<u64>);
 
-impl<R: Release, T: Send + 'static> Drop for CancelOnDrop<'_, R, T> {
+impl<R: Release> Drop for CancelOnDrop<'_, R> {
     fn drop(&mut self) {
         drop(self.1.map(|number| self.0.leave(number)));
     }
 }
 
-impl<R: Release, T: Send + 'static> SharedForwarder<R, T> {
+#[expect(private_bounds, reason = "applications use the alias of their release")]
+impl<R: Release> Forwarder<R> {
     /// From now on the group also takes the requests of other nodes.
     pub(crate) fn new(
         local: Arc<LocalNode<R>>,
-        raft: Arc<dyn LocalRaft<R, T>>,
-        responses: Coder<T>,
+        raft: Arc<dyn LocalRaft<R>>,
+        responses: Coder<R::Response>,
     ) -> Self {
         let ((wakes, woken), (intake, requests)) = (mpsc::channel(1), mpsc::unbounded_channel());
-        let shared = Arc::new_cyclic(|shared: &Weak<Shared<R, T>>| {
+        let shared = Arc::new_cyclic(|shared: &Weak<Shared<R>>| {
             let shared = shared.clone();
             Shared {
                 local,
                 raft: raft.clone(),
                 restart: RestartGuard::new(),
                 responses,
-                counts_responses: ResponseCheck::<T>::is_needed::<R::Command>(),
+                counts_responses: ResponseCheck::<R::Response>::is_needed::<R::Command>(),
                 order: Mutex::new(WriteOrder::new()),
                 was_leader: AtomicBool::new(true),
                 wakes,
@@ -100,11 +102,26 @@ impl<R: Release, T: Send + 'static> SharedForwarder<R, T> {
         Self { shared, timeout: TIMEOUT }
     }
 
-    pub(crate) fn set_packing(&self, packing: Option<Packing<R::Command, T>>) {
+    /// Sets the time that each call may take. It is 10 s by default.
+    #[must_use]
+    pub fn with_timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
+    /// Lets concurrent commands share one entry while this node leads. `None` turns packing off. The setting applies to all clones.
+    ///
+    /// **All nodes must be able to apply a pack before you call this.** The commands of a pack have the same log id.
+    pub fn set_packing(&self, packing: Option<Packing<R::Command, R::Response>>) {
         *lock(&self.shared.packing) = packing;
     }
 
-    pub(crate) async fn leader(&self) -> Result<R::Id, Error> {
+    /// Waits until this node knows a leader, and returns it. Another node may have replaced it already.
+    ///
+    /// # Errors
+    ///
+    /// There is no leader in time, or the raft has stopped.
+    pub async fn leader(&self) -> Result<R::Id, Error> {
         self.wait_for_leader(Instant::now()).await
     }
 
@@ -117,7 +134,20 @@ impl<R: Release, T: Send + 'static> SharedForwarder<R, T> {
         leader.ok_or_else(Error::stopped)
     }
 
-    pub(crate) async fn write(&self, command: R::Command) -> Result<(R::LogId, T), Error> {
+    /// Commits a command, and returns openraft's `ClientWriteResponse` from the leader. This node may apply the command later.
+    ///
+    /// The command is sent again only if it is certain to be in no log. So it is never applied twice.
+    /// The writes of one node enter the log in the order in which their futures were first polled.
+    /// So a write waits while an earlier, large command is being sent.
+    /// Once you drop the future, the command is not sent. If it has already left, it may still be applied.
+    ///
+    /// # Errors
+    ///
+    /// No leader has committed the command in time, or the leader has failed meanwhile. Or the command fails
+    /// `Network::check`, or exceeds
+    /// [`call_bytes_max`](raftwire::transport::TransportConfig::call_bytes_max). Or the response would arrive changed.
+    /// [`may_have_run`](Error::may_have_run) tells whether it may still be applied.
+    pub async fn write(&self, command: R::Command) -> Result<R::WriteResponse, Error> {
         let (shared, start) = (&*self.shared, Instant::now());
         let deadline = start + self.timeout.min(TIMEOUT_MAX);
         let LocalNode { host, codec, .. } = &*shared.local;
@@ -148,11 +178,11 @@ impl<R: Release, T: Send + 'static> SharedForwarder<R, T> {
         if let Some(check) = check {
             check.run(R::split_log_id(&log_id).1, &response)?;
         }
-        Ok((log_id, response))
+        Ok(R::write_response(log_id, response))
     }
 
     /// Converts the outcome of a write into the result for its caller.
-    fn result(&self, outcome: Outcome<R, T>) -> Result<(R::LogId, T), Error> {
+    fn result(&self, outcome: Outcome<R>) -> Result<(R::LogId, R::Response), Error> {
         let shared = &*self.shared;
         match outcome {
             Outcome::Written(log_id, response) => Ok((log_id, response)),
@@ -177,7 +207,15 @@ impl<R: Release, T: Send + 'static> SharedForwarder<R, T> {
         }
     }
 
-    pub(crate) async fn ensure_linearizable(&self) -> Result<(), Error> {
+    /// Waits until this node has applied all that was committed before the call.
+    ///
+    /// A read of the local state machine is then linearizable. The leader confirms its leadership with a quorum, so
+    /// this depends on no clock. It also holds after a restart with a store that does not save the commit index.
+    ///
+    /// # Errors
+    ///
+    /// No leader has reached a quorum in time, or this node lags behind.
+    pub async fn ensure_linearizable(&self) -> Result<(), Error> {
         let start = Instant::now();
         let Shared { local, raft, .. } = &*self.shared;
         let (leader, answer) = self.ask_leader(start).await?;
@@ -228,7 +266,7 @@ impl<R: Release, T: Send + 'static> SharedForwarder<R, T> {
         let Route { host, inbox } = shared.reach(leader)?;
         let answer = transport.call_in(inbox, host, READ, Bytes::new(), self.left(start)).await;
         let answer = answer.map_err(|error| shared.failure(leader, &error, false))?;
-        Shared::<R, T>::read_answer(leader, answer, false)
+        Shared::<R>::read_answer(leader, answer, false)
     }
 
     fn left(&self, start: Instant) -> Duration {
@@ -277,13 +315,13 @@ impl<R: Release, T: Send + 'static> SharedForwarder<R, T> {
     }
 }
 
-impl<R: Release, T> Clone for SharedForwarder<R, T> {
+impl<R: Release> Clone for Forwarder<R> {
     fn clone(&self) -> Self {
         Self { shared: self.shared.clone(), timeout: self.timeout }
     }
 }
 
-impl<R: Release, T> fmt::Debug for SharedForwarder<R, T> {
+impl<R: Release> fmt::Debug for Forwarder<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut fields = f.debug_struct("Forwarder");
         fields

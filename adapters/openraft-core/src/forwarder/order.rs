@@ -1,7 +1,7 @@
 //! The writes of a node that have not returned, in their order. The module `dispatch` sends them.
 
 use crate::error::Error;
-use crate::wire::release::Release;
+use crate::wire::release::{AppTypes, Release};
 use bytes::Bytes;
 use raftwire::{GroupId, MemberId};
 use rustc_hash::FxHashMap;
@@ -23,9 +23,9 @@ const GRACE_MAX: Duration = Duration::from_secs(1);
 /// When the last write ends, the table of writes shrinks to this capacity.
 const KEPT_WRITES_MAX: usize = 1024;
 
-pub(super) struct WriteOrder<R: Release, T> {
+pub(super) struct WriteOrder<R: Release> {
     /// The writes that have not returned, by their numbers.
-    pub(super) writes: FxHashMap<u64, Write<R, T>>,
+    pub(super) writes: FxHashMap<u64, Write<R>>,
     pub(super) last_number: u64,
     pub(super) target: Option<Arc<WriteTarget<R>>>,
     /// The number of the last write that has ended, and may be in a log.
@@ -47,9 +47,9 @@ pub(super) struct WriteTarget<R: Release> {
     pub(super) route: Option<(MemberId, GroupId)>,
 }
 
-pub(super) struct Write<R: Release, T> {
+pub(super) struct Write<R: Release> {
     pub(super) command: Command<R::Command>,
-    pub(super) state: State<R, T>,
+    pub(super) state: State<R>,
     /// The target and the time of the last attempt.
     pub(super) attempt: Option<(Arc<WriteTarget<R>>, Instant)>,
     pub(super) deadline: Instant,
@@ -62,18 +62,18 @@ pub(super) enum Command<C> {
     Encoded(Bytes),
 }
 
-pub(super) enum State<R: Release, T> {
+pub(super) enum State<R: Release> {
     Waiting,
     /// In the intake of this node.
     Queued,
     InRaft,
     /// The id of the call.
     Called(u64),
-    Ended(Outcome<R, T>),
+    Ended(Outcome<R>),
 }
 
-pub(super) enum Outcome<R: Release, T> {
-    Written(R::LogId, T),
+pub(super) enum Outcome<R: Release> {
+    Written(R::LogId, R::Response),
     /// The caller decodes the response, so that a long one delays no other.
     Answered(Arc<WriteTarget<R>>, R::LogId, Bytes),
     Failed(Error),
@@ -84,9 +84,9 @@ pub(super) enum Outcome<R: Release, T> {
 }
 
 /// A copy of a command for the raft of this node, and its encoded length.
-pub(super) type Checked<R> = (<R as Release>::Command, usize);
+pub(super) type Checked<R> = (<R as AppTypes>::Command, usize);
 
-impl<R: Release, T> WriteOrder<R, T> {
+impl<R: Release> WriteOrder<R> {
     pub(super) fn new() -> Self {
         Self {
             writes: FxHashMap::default(),
@@ -102,8 +102,8 @@ impl<R: Release, T> WriteOrder<R, T> {
     }
 
     /// Removes a write once it has ended.
-    pub(super) fn poll(&mut self, number: u64, cx: &Context<'_>) -> Poll<Outcome<R, T>> {
-        let is_open = |it: &&mut Write<R, T>| !matches!(it.state, State::Ended(_));
+    pub(super) fn poll(&mut self, number: u64, cx: &Context<'_>) -> Poll<Outcome<R>> {
+        let is_open = |it: &&mut Write<R>| !matches!(it.state, State::Ended(_));
         if let Some(write) = self.writes.get_mut(&number).filter(is_open) {
             write.waker = Some(cx.waker().clone());
             return Poll::Pending;
@@ -114,7 +114,7 @@ impl<R: Release, T> WriteOrder<R, T> {
         })
     }
 
-    pub(super) fn remove(&mut self, number: u64) -> Option<Write<R, T>> {
+    pub(super) fn remove(&mut self, number: u64) -> Option<Write<R>> {
         let write = self.writes.remove(&number);
         if self.writes.is_empty() {
             self.writes.shrink_to(KEPT_WRITES_MAX);
@@ -140,7 +140,7 @@ impl<R: Release, T> WriteOrder<R, T> {
         self.writes.get(&number).map(|write| &write.command)
     }
 
-    pub(super) fn set(&mut self, number: u64, state: State<R, T>) {
+    pub(super) fn set(&mut self, number: u64, state: State<R>) {
         let Some(write) = self.writes.get_mut(&number) else { return };
         self.waiting += usize::from(matches!(state, State::Waiting));
         if matches!(state, State::Ended(_)) {
@@ -150,7 +150,7 @@ impl<R: Release, T> WriteOrder<R, T> {
     }
 
     /// Returns the numbers of the writes whose state matches, oldest first.
-    pub(super) fn numbers(&self, is_wanted: impl Fn(&State<R, T>) -> bool) -> Vec<u64> {
+    pub(super) fn numbers(&self, is_wanted: impl Fn(&State<R>) -> bool) -> Vec<u64> {
         let mut numbers =
             Vec::from_iter(self.writes.iter().filter(|it| is_wanted(&it.1.state)).map(|it| *it.0));
         numbers.sort_unstable();
@@ -181,7 +181,7 @@ impl<R: Release, T> WriteOrder<R, T> {
     }
 }
 
-impl<R: Release, T> State<R, T> {
+impl<R: Release> State<R> {
     pub(super) const fn is_waiting(&self) -> bool {
         matches!(self, Self::Waiting)
     }

@@ -17,15 +17,12 @@ impl<R: Release> RestartGuard<R> {
     }
 
     /// Call this early. A later log id is safe too, but reads would also wait for the writes since the start.
-    pub(crate) async fn last_log_id<T>(&self, raft: &dyn LocalRaft<R, T>) -> Option<&R::LogId> {
+    pub(crate) async fn last_log_id(&self, raft: &dyn LocalRaft<R>) -> Option<&R::LogId> {
         self.0.get_or_init(|| raft.last_log_id()).await.as_ref()
     }
 
     /// Confirms the leadership. Returns the last entry that a node must apply before it reads.
-    pub(crate) async fn read<T>(
-        &self,
-        raft: &dyn LocalRaft<R, T>,
-    ) -> Result<Option<R::LogId>, BoxError> {
+    pub(crate) async fn read(&self, raft: &dyn LocalRaft<R>) -> Result<Option<R::LogId>, BoxError> {
         let last = self.last_log_id(raft).await;
         let read = raft.read().await?;
         // The log ids of a later term are greater, so only a leader in its old term waits.

@@ -28,14 +28,14 @@ const SHARED_BYTES_MAX: usize = 2 << 10;
 const BLOCK_BYTES: usize = 8 << 10;
 
 /// What all clones of a forwarder have in common.
-pub(super) struct Shared<R: Release, T> {
+pub(super) struct Shared<R: Release> {
     pub(super) local: Arc<LocalNode<R>>,
-    pub(super) raft: Arc<dyn LocalRaft<R, T>>,
+    pub(super) raft: Arc<dyn LocalRaft<R>>,
     pub(super) restart: RestartGuard<R>,
-    pub(super) responses: Coder<T>,
+    pub(super) responses: Coder<R::Response>,
     /// Whether each write is a list of commands, and must get as many responses.
     pub(super) counts_responses: bool,
-    pub(super) order: Mutex<WriteOrder<R, T>>,
+    pub(super) order: Mutex<WriteOrder<R>>,
     /// Whether this node was the leader at its last write.
     ///
     /// If true, the next write copies its command for the local raft. If false, it encodes the command for another node.
@@ -48,7 +48,7 @@ pub(super) struct Shared<R: Release, T> {
     /// The channel is unbounded, because its receiver empties it without waiting for raft.
     pub(super) intake: mpsc::UnboundedSender<Request<R>>,
     pub(super) block: Mutex<BytesMut>,
-    pub(super) packing: Mutex<Option<Packing<R::Command, T>>>,
+    pub(super) packing: Mutex<Option<Packing<R::Command, R::Response>>>,
 }
 
 type Sink = Arc<dyn Fn(u64, Result<Bytes, (CallErrorKind, bool)>) + Send + Sync>;
@@ -84,7 +84,7 @@ pub(super) enum Failure {
     Retryable(Error),
 }
 
-impl<R: Release, T: Send + 'static> Shared<R, T> {
+impl<R: Release> Shared<R> {
     pub(super) fn leads(&self) -> bool {
         self.raft.current_leader().is_some_and(|it| self.is_own(&it))
     }

@@ -1,7 +1,7 @@
 //! What a node remembers of the leaders that call it, and of its own elections.
 
 use crate::host::calls::Caller;
-use crate::wire::release::Release;
+use crate::wire::release::{AppTypes, Release};
 use raftwire::MemberId;
 use std::borrow::Cow;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 const PROTECTION_MAX: Duration = Duration::from_secs(1);
 
 /// The term and the node of a vote. Raft accepts no leader whose rank is below that of its own vote.
-type Rank<R> = (Option<u64>, Option<<R as Release>::Id>);
+type Rank<R> = (Option<u64>, Option<<R as AppTypes>::Id>);
 
 pub(crate) struct Leaders<R: Release> {
     /// The rank of the latest known leader, and the number of committed entries that this leader has reported.

@@ -106,7 +106,10 @@ impl<R: Release> LocalNode<R> {
     }
 
     /// From now on only [`learn`](Self::learn) changes the address of a node.
-    pub(crate) fn serve(&self, server: impl MessageHandler<Message>) {
+    ///
+    /// `kept_entries` is openraft's `max_in_snapshot_log_to_keep`. No appends are deferred before this call.
+    pub(crate) fn serve(&self, server: impl MessageHandler<Message>, kept_entries: u64) {
+        self.may_defer.store(kept_entries >= KEPT_ENTRIES_MIN, Relaxed);
         self.is_served.store(true, Relaxed);
         let inbox = self.placement.get().map_or(self.group, |placement| placement.inbox);
         self.host.router.insert(inbox, Arc::new(server));
@@ -135,11 +138,6 @@ impl<R: Release> LocalNode<R> {
             (Some(placement), sender) if sender != placement.own => Ok(sender),
             _ => Err(format!("member {peer} speaks for this replica: give each its own id").into()),
         }
-    }
-
-    /// Takes openraft's `max_in_snapshot_log_to_keep`. No appends are deferred before this call.
-    pub(crate) fn set_kept_entries(&self, count: u64) {
-        self.may_defer.store(count >= KEPT_ENTRIES_MIN, Relaxed);
     }
 
     /// Encodes an append or a heartbeat for one follower.

@@ -4,13 +4,13 @@
 //! node finds no handler, and cannot reach the successor. Answers travel in the raft's group, and their call number is unique.
 
 use crate::wire::id::{member_id, member_of};
-use crate::wire::release::Release;
+use crate::wire::release::{AppTypes, Release};
 use raftwire::{GroupId, MemberId};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Mutex;
 
-type HostOf<R> = dyn Fn(&<R as Release>::Id, &<R as Release>::Node) -> MemberId + Send + Sync;
+type HostOf<R> = dyn Fn(&<R as AppTypes>::Id, &<R as Release>::Node) -> MemberId + Send + Sync;
 
 /// The id of this node, and the hosts of the others. `Network::with_replica` sets it.
 pub(crate) struct Placement<R: Release> {

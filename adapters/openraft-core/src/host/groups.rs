@@ -3,17 +3,15 @@
 use super::calls::Calls;
 use crate::mutex::lock;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use raftwire::GroupId;
 use raftwire::transport::Call;
 use rustc_hash::FxHashMap;
 use std::fmt;
-use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-
-pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// The leader's side of a forwarder.
 pub(crate) trait Forwarded: Send + Sync {

@@ -1,6 +1,6 @@
 //! Answers the heartbeats of all groups of a host in one task.
 
-use super::groups::BoxFuture;
+use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
 use std::panic::AssertUnwindSafe;
 use tokio::sync::mpsc;

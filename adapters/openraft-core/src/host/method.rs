@@ -1,10 +1,8 @@
 //! An application's own calls between nodes.
 
-use super::SharedHost;
 use super::config::HostConfig;
 use crate::error::{Error, ErrorKind};
-use crate::format::{BoxError, Coder, Format};
-use crate::wire::id::NodeId;
+use crate::format::{Coder, Format};
 use bytes::Bytes;
 use raftwire::transport::{CallError, call_address};
 use std::fmt::{self, Display};
@@ -12,9 +10,9 @@ use std::time::Duration;
 
 /// The name of a call between nodes, with the types of its request and its answer. Define it as a constant.
 pub struct Method<Q, A> {
-    name: &'static str,
-    request: Coder<Q>,
-    answer: Coder<A>,
+    pub(super) name: &'static str,
+    pub(super) request: Coder<Q>,
+    pub(super) answer: Coder<A>,
 }
 
 impl<Q, A> Method<Q, A> {
@@ -26,13 +24,17 @@ impl<Q, A> Method<Q, A> {
         Self { name, request: Coder::of::<F>(), answer: Coder::of::<F>() }
     }
 
-    fn encode(&self, node: &impl Display, request: &Q) -> Result<Bytes, Error> {
+    pub(super) fn encode(&self, node: &impl Display, request: &Q) -> Result<Bytes, Error> {
         self.request.encode_checked(request).map_err(|it| {
             self.unsent(ErrorKind::Invalid, node, format_args!("cannot encode the request: {it}"))
         })
     }
 
-    fn decode(&self, node: &impl Display, answer: Result<Bytes, CallError>) -> Result<A, Error> {
+    pub(super) fn decode(
+        &self,
+        node: &impl Display,
+        answer: Result<Bytes, CallError>,
+    ) -> Result<A, Error> {
         let answer = answer.map_err(|it| {
             Error::new(ErrorKind::of_call(&it.kind), node, self.named(&it.kind), it.may_have_run)
                 .followed_by(it.dial_details())
@@ -42,7 +44,12 @@ impl<Q, A> Method<Q, A> {
         })
     }
 
-    fn unsent(&self, kind: ErrorKind, node: &impl Display, reason: impl Display) -> Error {
+    pub(super) fn unsent(
+        &self,
+        kind: ErrorKind,
+        node: &impl Display,
+        reason: impl Display,
+    ) -> Error {
         Error::new(kind, node, self.named(reason), false)
     }
 
@@ -85,50 +92,5 @@ impl HostConfig {
         let (config, url) =
             self.for_call(address).map_err(|(kind, it)| method.unsent(kind, &address, it))?;
         method.decode(&address, call_address(config, &url, method.name, request, timeout).await)
-    }
-}
-
-impl SharedHost {
-    pub(crate) fn answer<Q: 'static, A: 'static, F>(
-        &self,
-        method: Method<Q, A>,
-        handler: impl Fn(Q) -> F + Send + Sync + 'static,
-    ) where
-        F: Future<Output = Result<A, BoxError>> + Send + 'static,
-    {
-        self.transport.answer_calls(method.name, move |call| {
-            let answer = (method.request.decode)(call.request).map(&handler);
-            async move {
-                let answer =
-                    answer.map_err(|it| format!("cannot decode the request: {it}"))?.await?;
-                let answer = method.answer.encode_checked(&answer);
-                Ok(answer.map_err(|error| format!("cannot encode the answer: {error}"))?)
-            }
-        });
-    }
-
-    pub(crate) async fn call<I: NodeId, Q, A>(
-        &self,
-        node: &I,
-        method: Method<Q, A>,
-        request: &Q,
-        timeout: Duration,
-    ) -> Result<A, Error> {
-        let request = method.encode(node, request)?;
-        let member =
-            self.directory.reach(node).map_err(|it| method.unsent(it.kind, node, it.reason))?;
-        if self.is_old_peer(member) {
-            return Err(Error::old_peer(node));
-        }
-        match self.transport.call(member, method.name, request, timeout).await {
-            Err(error) if self.has_met_old_peer(&error) => Err(Error::old_peer(node)),
-            answer => method.decode(node, answer),
-        }
-    }
-
-    pub(crate) fn add_node<I: NodeId>(&self, node: &I, address: &str) -> Result<(), Error> {
-        let added = self.directory.set(node, address);
-        let added = added.and_then(|()| self.directory.reach(node));
-        added.map(drop).map_err(|fault| Error::new(fault.kind, node, fault.reason, false))
     }
 }

@@ -7,13 +7,14 @@ pub(crate) mod config;
 pub(crate) mod directory;
 mod fallback;
 pub(crate) mod groups;
+pub(crate) mod handle;
 mod heartbeats;
 pub(crate) mod method;
 mod names;
 
 use crate::mutex::lock;
 use crate::wire::forwarded::{Answer, READ, WRITE};
-use config::{HostConfig, adjust};
+use config::adjust;
 use directory::Directory;
 use fallback::Fallback;
 use groups::Groups;
@@ -24,19 +25,18 @@ use raftwire::transport::{
     Call, CallError, CallErrorKind, Cleartext, GroupRouter, PeerUrl, SnapshotLimits, Transport,
     TransportConfig, TransportError,
 };
-use raftwire::{ClusterId, GroupId, MemberId};
-use std::io;
-use std::net::{TcpListener, ToSocketAddrs};
+use raftwire::{GroupId, MemberId};
+use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
-/// The implementation behind the `Host` of each release. `Host` documents the methods.
+/// The state that a [`Host`](handle::Host) shares with its groups.
 #[derive(Clone, Debug)]
 pub(crate) struct SharedHost {
     pub(crate) id: MemberId,
-    pub(crate) url: PeerUrl,
+    url: PeerUrl,
     pub(crate) transport: Transport<Message>,
     pub(crate) runtime: Handle,
     pub(crate) snapshot_limits: SnapshotLimits,
@@ -67,36 +67,7 @@ impl Drop for RemoveOnDrop {
 }
 
 impl SharedHost {
-    pub(crate) fn listen(
-        node: u64,
-        cluster: ClusterId,
-        address: impl ToSocketAddrs,
-    ) -> Result<Self, TransportError> {
-        let listener = TcpListener::bind(address)?;
-        let address = listener.local_addr()?;
-        let url =
-            format!("http://{address}").parse().ok().filter(|_| !address.ip().is_unspecified());
-        let text = "other hosts cannot dial this address: use Host::bind with HostConfig::address, \
-                    and with HostConfig::secret, tls or trusts_network";
-        let mut config = HostConfig::new(&node, cluster).transport;
-        config.urls = vec![url.ok_or(TransportError::Config(text))?];
-        Self::start(config, Some(listener))
-    }
-
-    pub(crate) fn bind(config: HostConfig, address: impl ToSocketAddrs) -> io::Result<Self> {
-        let addresses: Vec<_> = address.to_socket_addrs()?.collect();
-        let listener = TcpListener::bind(&addresses[..]).map_err(|error| {
-            io::Error::new(error.kind(), format!("cannot listen at {addresses:?}: {error}"))
-        })?;
-        let config = config.finish(Some(listener.local_addr()?)).map_err(invalid)?;
-        Self::start(config, Some(listener)).map_err(invalid)
-    }
-
-    pub(crate) fn unbound(config: HostConfig) -> io::Result<Self> {
-        Self::start(config.finish(None).map_err(invalid)?, None).map_err(invalid)
-    }
-
-    pub(crate) fn start(
+    fn start(
         mut config: TransportConfig,
         listener: Option<TcpListener>,
     ) -> Result<Self, TransportError> {
@@ -170,7 +141,7 @@ impl SharedHost {
     }
 
     /// Returns whether a call to `member` is useless. Only a peer is dialed again and again, so only its verdict is current.
-    pub(crate) fn is_old_peer(&self, member: MemberId) -> bool {
+    fn is_old_peer(&self, member: MemberId) -> bool {
         self.needs_old_network(member) && self.transport.peer(member).is_some()
     }
 
@@ -198,7 +169,7 @@ impl SharedHost {
             && self.needs_old_network(error.peer)
     }
 
-    pub(crate) fn remove(&self, group: GroupId) {
+    fn remove(&self, group: GroupId) {
         self.close_inbox(group);
         lock(&self.groups.all).remove(&group);
         self.router.remove(group);
@@ -214,24 +185,10 @@ impl SharedHost {
         }
     }
 
-    pub(crate) async fn stop(&self) {
-        self.transport.stop().await;
-        self.remove_all();
-    }
-
-    pub(crate) fn abort(&self) {
-        self.transport.abort();
-        self.remove_all();
-    }
-
     /// Each group refers to its raft, and the raft to this host. This ends those cycles.
     fn remove_all(&self) {
         let groups: Vec<_> = lock(&self.groups.all).keys().copied().collect();
         groups.into_iter().for_each(|group| self.remove(group));
         self.stopped.notify_one();
     }
-}
-
-fn invalid(error: impl ToString) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidInput, error.to_string())
 }

@@ -141,8 +141,7 @@ impl<C: RaftTypes, D: Send + 'static> RaftNetworkV2<C> for Client<C, D> {
             let request = request.map_err(|error| target.unreachable(error))?;
             let (snapshots, data) = (self.snapshots.clone(), snapshot.snapshot);
             let body = SnapshotBody::later(async move { (snapshots.send)(data).await });
-            let within = option.soft_ttl();
-            target.send_snapshot(request, body, within, Codec::read_vote_answer, |_| false).await
+            target.send_snapshot(request, body, option.soft_ttl(), |_| false).await
         };
         tokio::select! {
             biased;

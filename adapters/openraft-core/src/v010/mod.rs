@@ -24,4 +24,5 @@ pub use memory_log::MemoryLog;
 pub use mixed::{MixedClient, MixedNetwork};
 pub use network::Network;
 pub use own::OwnType;
+pub use release::V010;
 pub use types::{Payload, member_id};

@@ -9,9 +9,7 @@ use super::server::Server;
 use super::snapshots::Snapshots;
 use crate::client::target::Target;
 use crate::error::Error;
-use crate::format::Coder;
-use crate::format::Format;
-use crate::forwarder::SharedForwarder;
+use crate::format::{Coder, Format};
 use crate::group::local_node::LocalNode;
 use crate::traits::SnapshotData;
 use bytes::Bytes;
@@ -86,8 +84,8 @@ impl<C: RaftTypes, D: Send + 'static> Network<C, D> {
     /// From now on the host also follows the addresses in the membership of `raft`.
     pub fn serve<S: RaftStateMachine<C, SnapshotData = D>>(&self, raft: &Raft<C, S>) {
         let local = self.local();
-        local.set_kept_entries(raft.config().max_in_snapshot_log_to_keep);
-        local.serve(Server::new(local.clone(), raft.clone(), self.snapshots.clone()));
+        let server = Server::new(local.clone(), raft.clone(), self.snapshots.clone());
+        local.serve(server, raft.config().max_in_snapshot_log_to_keep);
         local.host.runtime.spawn(follow_addresses(local.clone(), raft));
     }
 
@@ -114,7 +112,7 @@ impl<C: RaftTypes, D: Send + 'static> Network<C, D> {
         F: Format<C::R>,
     {
         let own_raft = Arc::new(OwnRaft::new(raft.clone()));
-        Forwarder { inner: SharedForwarder::new(self.local(), own_raft, Coder::of::<F>()) }
+        Forwarder::new(self.local(), own_raft, Coder::of::<F>())
     }
 }
 

@@ -1,7 +1,6 @@
 //! Entries and memberships. openraft's own are sent in parts, and an application's own are sent whole.
 
-use crate::format::Coder;
-use crate::format::Format;
+use crate::format::{Coder, Format};
 use crate::wire::release::Content;
 use openraft_010::entry::{RaftEntry, RaftPayload};
 use openraft_010::membership::RaftMembership;

@@ -3,24 +3,30 @@
 use super::bounds::{CommittedLeaderParts, RaftTypes};
 use super::own::{EntryParts, Members, MembershipParts};
 use crate::format::Coder;
-use crate::wire::release::{Content, Leader, Release};
+use crate::wire::release::{AppTypes, Content, Leader, Release};
 use openraft_010::LogId;
+use openraft_010::raft::ClientWriteResponse;
 use openraft_010::type_config::alias::{CommittedLeaderIdOf, LogIdOf};
 use openraft_010::vote::{RaftLeaderId, RaftTerm, RaftVote};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
 
-/// The [`Release`] for openraft 0.10, with the types `C`.
-#[derive(Debug)]
-pub(crate) struct V010<C>(PhantomData<C>);
+/// Stands for openraft 0.10 in the parameter of a host, and with the types `C` in that of a forwarder.
+#[derive(Clone, Debug)]
+pub struct V010<C = ()>(PhantomData<C>);
+
+impl<C: RaftTypes> AppTypes for V010<C> {
+    type Id = C::NodeId;
+    type Command = C::D;
+    type Response = C::R;
+    type WriteResponse = ClientWriteResponse<C>;
+}
 
 impl<C: RaftTypes> Release for V010<C> {
     type Vote = C::Vote;
     type LogId = LogIdOf<C>;
-    type Id = C::NodeId;
     type Node = C::Node;
-    type Command = C::D;
     type Membership = Members<C::Membership>;
     type Entry = C::Entry;
     type Data = <C::Entry as EntryParts>::Data;
@@ -45,6 +51,10 @@ impl<C: RaftTypes> Release for V010<C> {
 
     fn log_id(term: u64, node: Option<C::NodeId>, index: u64) -> Option<LogIdOf<C>> {
         Some(LogId::new(CommittedLeaderIdOf::<C>::join(term.try_into().ok()?, node)?, index))
+    }
+
+    fn write_response(log_id: Self::LogId, data: C::R) -> ClientWriteResponse<C> {
+        ClientWriteResponse { log_id, data, membership: None }
     }
 
     fn data_coder(commands: Coder<C::D>) -> Coder<Self::Data> {

@@ -1,7 +1,7 @@
 //! Converts the data of snapshots, by the trait `SnapshotData` or by the application's functions.
 
-use crate::host::groups::BoxFuture;
 use crate::traits::SnapshotData;
+use futures_util::future::BoxFuture;
 use raftwire::transport::SnapshotBody;
 use std::io::{self, Read};
 

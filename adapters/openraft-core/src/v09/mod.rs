@@ -25,3 +25,4 @@ pub use mixed::{MixedClient, MixedNetwork};
 pub use network::Network;
 pub use snapshots::{Chunks, Full, Snapshots};
 pub use types::RaftTypes;
+pub use wire::V09;

@@ -9,9 +9,7 @@ use super::types::RaftTypes;
 use super::wire::V09;
 use crate::client::target::Target;
 use crate::error::Error;
-use crate::format::Coder;
-use crate::format::Format;
-use crate::forwarder::SharedForwarder;
+use crate::format::{Coder, Format};
 use crate::group::local_node::LocalNode;
 use openraft_09::impls::OneshotResponder;
 use openraft_09::{LogIndexOptionExt, Raft, RaftNetworkFactory};
@@ -78,8 +76,8 @@ impl<C: RaftTypes, S: Snapshots<C>> Network<C, S> {
     /// From now on the host also follows the addresses in the membership of `raft`.
     pub fn serve(&self, raft: &Raft<C>) {
         let local = &self.local;
-        local.set_kept_entries(raft.config().max_in_snapshot_log_to_keep);
-        local.serve(Server::<C, S>::new(local.clone(), raft.clone()));
+        let server = Server::<C, S>::new(local.clone(), raft.clone());
+        local.serve(server, raft.config().max_in_snapshot_log_to_keep);
         local.host.runtime.spawn(follow_addresses(local.clone(), raft));
     }
 
@@ -105,7 +103,7 @@ impl<C: RaftTypes, S: Snapshots<C>> Network<C, S> {
         C: RaftTypes<Responder = OneshotResponder<C>>,
     {
         let own_raft = Arc::new(OwnRaft::new(raft.clone()));
-        Forwarder { inner: SharedForwarder::new(self.local.clone(), own_raft, Coder::of::<F>()) }
+        Forwarder::new(self.local.clone(), own_raft, Coder::of::<F>())
     }
 }
 

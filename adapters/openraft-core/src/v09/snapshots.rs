@@ -8,10 +8,10 @@ use super::types::RaftTypes;
 use super::wire::{self, MetaOf, V09};
 use crate::client::target::{RpcFailure, Target};
 use crate::host::SharedHost;
-use crate::host::groups::BoxFuture;
 use crate::traits::SnapshotData;
+use crate::wire::STOPPED;
 use crate::wire::votes::VoteAnswer;
-use crate::wire::{Codec, STOPPED};
+use futures_util::future::BoxFuture;
 use openraft_09::error::RaftError;
 use openraft_09::network::RPCOption;
 use openraft_09::raft::InstallSnapshotRequest;
@@ -111,9 +111,8 @@ async fn transfer<C: RaftTypes>(
     let request = target.local.codec.snapshot_request(vote, wire::meta(meta));
     let request = request.map_err(|error| target.unreachable(error))?;
     let request = Message { index: offset, commit: kind, ..request };
-    let read = |codec: &Codec<V09<C>>, answer: &Message| codec.read_vote_answer(answer);
     let is_refusal = |it: &VoteAnswer<V09<C>>| !it.is_granted || is_higher(&it.vote, vote);
-    target.send_snapshot(request, body, option.hard_ttl(), read, is_refusal).await
+    target.send_snapshot(request, body, option.hard_ttl(), is_refusal).await
 }
 
 impl<C> SnapshotTransfer<C> for Chunks

@@ -4,10 +4,10 @@ use super::types::RaftTypes;
 use crate::client::target::RpcFailure;
 use crate::format::Coder;
 use crate::wire::append::Append;
-use crate::wire::release::{Content, Leader, Release};
+use crate::wire::release::{AppTypes, Content, Leader, Release};
 use crate::wire::snapshot::SnapshotHead;
 use openraft_09::error::{NetworkError, RPCError, Timeout, Unreachable};
-use openraft_09::raft::AppendEntriesRequest;
+use openraft_09::raft::{AppendEntriesRequest, ClientWriteResponse};
 use openraft_09::{
     AnyError, CommittedLeaderId, Entry, EntryPayload, LogId, Membership, NodeId, RPCTypes,
     RaftTypeConfig, SnapshotMeta, StoredMembership, Vote,
@@ -22,9 +22,9 @@ pub(crate) type MetaOf<C> =
 pub(crate) type RpcError<C, E> =
     RPCError<<C as RaftTypeConfig>::NodeId, <C as RaftTypeConfig>::Node, E>;
 
-/// The [`Release`] for openraft 0.9, with the types `C`.
-#[derive(Debug)]
-pub(crate) struct V09<C>(PhantomData<C>);
+/// Stands for openraft 0.9 in the parameter of a host, and with the types `C` in that of a forwarder.
+#[derive(Clone, Debug)]
+pub struct V09<C = ()>(PhantomData<C>);
 
 /// With openraft's feature `single-term-leader`, the leader in a log id has no node. Without it, an inherent method of the
 /// same name takes precedence.
@@ -37,12 +37,17 @@ trait WithoutNode<I> {
 
 impl<I: NodeId> WithoutNode<I> for CommittedLeaderId<I> {}
 
+impl<C: RaftTypes> AppTypes for V09<C> {
+    type Id = C::NodeId;
+    type Command = C::D;
+    type Response = C::R;
+    type WriteResponse = ClientWriteResponse<C>;
+}
+
 impl<C: RaftTypes> Release for V09<C> {
     type Vote = Vote<C::NodeId>;
     type LogId = LogId<C::NodeId>;
-    type Id = C::NodeId;
     type Node = C::Node;
-    type Command = C::D;
     type Membership = Membership<C::NodeId, C::Node>;
     type Entry = C::Entry;
     type Data = C::D;
@@ -70,6 +75,10 @@ impl<C: RaftTypes> Release for V09<C> {
         let leader_id = CommittedLeaderId::new(term, node.unwrap_or_default());
         // `LogId::new` panics at some ids of term 0.
         (has_node || leader_id.voted_for().is_none()).then_some(LogId { leader_id, index })
+    }
+
+    fn write_response(log_id: Self::LogId, data: C::R) -> ClientWriteResponse<C> {
+        ClientWriteResponse { log_id, data, membership: None }
     }
 
     fn data_coder(commands: Coder<C::D>) -> Coder<C::D> {

@@ -24,7 +24,7 @@ use crate::format::{BoxError, Coder, Format};
 use details::{Details, decode, encode};
 use raftwire::raftpb::{Message, MessageType};
 use release::Release;
-use std::fmt::{self, Display};
+use std::fmt::Display;
 
 /// The type of all answers.
 pub(crate) const ANSWER: MessageType = MessageType::APP_RESP;
@@ -102,18 +102,6 @@ impl<R: Release> Codec<R> {
 
     pub(crate) fn address(&self, node: &R::Node) -> String {
         (self.nodes.address)(node)
-    }
-}
-
-impl<R: Release> fmt::Debug for Codec<R> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Codec").finish_non_exhaustive()
-    }
-}
-
-impl<N> fmt::Debug for Nodes<N> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Nodes").finish_non_exhaustive()
     }
 }
 

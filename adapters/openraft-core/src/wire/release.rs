@@ -32,11 +32,21 @@ impl<C, M> Content<C, M> {
     }
 }
 
-/// The types of one application with one release. A function returns `None` if its parts are not valid.
-pub(crate) trait Release: 'static {
+/// The types of an application that appear in the methods of a [`Forwarder`](crate::Forwarder).
+pub trait AppTypes: 'static {
+    /// `NodeId` in openraft's types.
     type Id: NodeId;
-    type Node: PartialEq;
+    /// `D` in openraft's types.
     type Command: Send;
+    /// `R` in openraft's types.
+    type Response: Send + 'static;
+    /// openraft's `ClientWriteResponse`, which has the `log_id`, and the response as `data`.
+    type WriteResponse;
+}
+
+/// The types of one application with one release. A function returns `None` if its parts are not valid.
+pub(crate) trait Release: AppTypes {
+    type Node: PartialEq;
     type Vote: Clone;
     type LogId: Clone + Ord + Send + Sync;
     type Membership;
@@ -65,6 +75,8 @@ pub(crate) trait Release: 'static {
     fn split_log_id(log_id: &Self::LogId) -> (Leader<'_, Self::Id>, u64);
 
     fn log_id(term: u64, node: Option<Self::Id>, index: u64) -> Option<Self::LogId>;
+
+    fn write_response(log_id: Self::LogId, response: Self::Response) -> Self::WriteResponse;
 
     fn data_coder(commands: Coder<Self::Command>) -> Coder<Self::Data>;
 

@@ -267,22 +267,18 @@ async fn a_snapshot_succeeds_once_it_is_installed() {
 #[tokio::test]
 async fn the_error_says_why_a_node_is_unreachable() {
     // The client calls group 0 of node 2 in cluster 7.
-    for (node, cluster, reason) in
-        [(3, 7, "another member"), (2, 8, "another cluster"), (2, 7, "no group 0")]
-    {
-        let host = Host::listen(node, ClusterId(cluster), "127.0.0.1:0").unwrap();
+    let url = |node, cluster| {
+        Host::listen(node, ClusterId(cluster), "127.0.0.1:0").unwrap().url().to_string()
+    };
+    for (address, reason) in [
+        (url(3, 7), "another member"),
+        (url(2, 8), "another cluster"),
+        (url(2, 7), "no group 0"),
+        ("localhost".to_owned(), "port"),
+    ] {
         let request = VoteRequest::new(Vote::new(4, 1), None);
-        let error = client_of(host.url()).await.vote(request, within(60_000)).await.unwrap_err();
+        let error = client_of(address).await.vote(request, within(60_000)).await.unwrap_err();
         assert!(error.to_string().contains(reason), "{error}");
+        assert_matches!(error, RPCError::Unreachable(_));
     }
-}
-
-#[tokio::test]
-async fn a_node_with_an_invalid_address_is_unreachable() {
-    let request = VoteRequest::new(Vote::new(4, 1), None);
-    let error = client_of("localhost").await.vote(request, within(60_000)).await.unwrap_err();
-    assert!(
-        matches!(error, RPCError::Unreachable(_)) && error.to_string().contains("port"),
-        "{error}"
-    );
 }

@@ -169,12 +169,8 @@ async fn a_deposed_leader_ends_its_snapshot_at_once() {
     node.raft.vote(VoteRequest::new(later, None)).await.unwrap();
     node.raft.wait(WAIT).vote(later, "the vote").await.unwrap();
     let mut client = sender.new_client(2, &BasicNode::new(Links::address(2))).await;
-    let data = Box::new(Cursor::new(vec![7; 16 << 20]));
-    let snapshot = Snapshot { meta: SnapshotMeta::default(), snapshot: data };
-    let (vote, option) = (Vote::new_committed(1, 1), RPCOption::new(MINUTE));
     let began = tokio::time::Instant::now();
-    let sent = client.full_snapshot(vote, snapshot, std::future::pending(), option).await;
-    assert_eq!(sent.unwrap().vote, later);
+    assert_eq!(send(&mut client, 1, vec![7; 16 << 20]).await.unwrap(), later);
     assert!(began.elapsed() < 50 * MS, "{:?}", began.elapsed());
 }
 

@@ -1,3 +1,4 @@
+use super::fuzzing::types::present;
 use super::read::read_as;
 use super::tags::*;
 use super::*;
@@ -85,9 +86,6 @@ fn all_shapes_of_serde_arrive_unchanged() {
 
 #[test]
 fn reads_a_type_that_adds_its_outer_some() {
-    fn present<'a, D: Deserializer<'a>>(reader: D) -> Result<Option<Option<u8>>, D::Error> {
-        Option::deserialize(reader).map(Some)
-    }
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     struct Patch {
         #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]

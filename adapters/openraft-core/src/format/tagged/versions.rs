@@ -2,13 +2,14 @@
 //!
 //! The commit b50fa996 writes the bytes in this file. Never change them.
 
+use super::fuzzing::types::present;
 use super::tags::{NEEDS_STYLE, Result};
 use super::tests::cause;
 use super::*;
 use crate::format::{Format, Serde};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -69,10 +70,6 @@ impl Retry {
     fn is_usual(&self) -> bool {
         *self == Self::default()
     }
-}
-
-fn present<'a, D: Deserializer<'a>>(reader: D) -> Result<Option<Option<u32>>, D::Error> {
-    Option::deserialize(reader).map(Some)
 }
 
 fn assert_reads<T: Serialize + DeserializeOwned + PartialEq + Debug>(bytes: &'static [u8], it: &T) {

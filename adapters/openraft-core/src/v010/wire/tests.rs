@@ -1,6 +1,5 @@
 use super::*;
-use crate::format::Coder;
-use crate::format::Raw;
+use crate::format::{Coder, Raw};
 use crate::v010::types::Payload;
 use crate::wire::Codec;
 use crate::wire::votes::VoteAnswer;

@@ -1,6 +1,7 @@
 //! The types that are nested in each other. Together they have all of serde's attributes that change the data.
 
 use super::slot::{Kind, Slot};
+use crate::format::tagged::fuzzing::types::present;
 use bytes::Bytes;
 use fastrand::Rng;
 use serde::de::{Error, Visitor};
@@ -92,10 +93,6 @@ derived! {
     struct BytesToList(#[serde(serialize_with = "as_bytes")] Vec<u8>);
     struct Null(#[serde(with = "narrow")] Option<u128>);
     struct Wide(#[serde(deserialize_with = "narrow::wide")] Option<u128>);
-}
-
-fn present<'a, D: Deserializer<'a>, T: Deserialize<'a>>(reader: D) -> Result<Option<T>, D::Error> {
-    T::deserialize(reader).map(Some)
 }
 
 fn parse_keys<'a, D: Deserializer<'a>>(reader: D) -> Result<BTreeMap<i64, A>, D::Error> {

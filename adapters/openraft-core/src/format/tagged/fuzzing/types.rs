@@ -72,8 +72,11 @@ pub(super) enum Untagged {
     Record { id: u16 },
 }
 
-fn present<'a, D: Deserializer<'a>>(reader: D) -> Result<Option<Option<u32>>, D::Error> {
-    Deserialize::deserialize(reader).map(Some)
+/// Adds the outer `Some` for a field that is present.
+pub(in crate::format) fn present<'a, D: Deserializer<'a>, T: Deserialize<'a>>(
+    reader: D,
+) -> Result<Option<T>, D::Error> {
+    T::deserialize(reader).map(Some)
 }
 
 /// Reads a map with the same calls as `serde_json::value::RawValue`. That type would need another feature of `serde_json`.
