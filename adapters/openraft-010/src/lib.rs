@@ -39,9 +39,9 @@
 //!
 //! | method of the host | commands | ids | nodes |
 //! |---|---|---|---|
-//! | [`network`](Host::network) | bytes such as [`Payload`], without a copy | `u64` | [`NodeAddress`] |
-//! | [`network_with`](Host::network_with) | any [`Format`] | integers, `String` | [`NodeAddress`] |
-//! | [`network_with_nodes`](Host::network_with_nodes) | any [`Format`] | the same format | the same format |
+//! | [`network`](type.Host.html#method.network) | bytes such as [`Payload`], without a copy | `u64` | [`NodeAddress`] |
+//! | [`network_with`](type.Host.html#method.network_with) | any [`Format`] | integers, `String` | [`NodeAddress`] |
+//! | [`network_with_nodes`](type.Host.html#method.network_with_nodes) | any [`Format`] | the same format | the same format |
 //!
 //! An `Entry`, `Payload` or `Membership` of your own names its format with [`OwnType`]. [`RaftTypes`] lists what else is required.
 //!

@@ -40,9 +40,9 @@
 //!
 //! | method of the host | commands | ids | nodes |
 //! |---|---|---|---|
-//! | [`network`](Host::network) | `Bytes`, without a copy | integers | [`NodeAddress`] |
-//! | [`network_with`](Host::network_with) | any [`Format`] | integers | [`NodeAddress`] |
-//! | [`network_with_nodes`](Host::network_with_nodes) | any [`Format`] | the same format | the same format |
+//! | [`network`](type.Host.html#method.network) | `Bytes`, without a copy | integers | [`NodeAddress`] |
+//! | [`network_with`](type.Host.html#method.network_with) | any [`Format`] | integers | [`NodeAddress`] |
+//! | [`network_with_nodes`](type.Host.html#method.network_with_nodes) | any [`Format`] | the same format | the same format |
 //!
 //! Your log and your state machine may [keep any received `Bytes`](raftwire::buf#keeping-a-payload).
 //!
