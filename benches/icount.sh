@@ -54,9 +54,9 @@ measure() {
     local dir=$1 out=$2 home messages profile id
     require_runner "$dir"
     home=$(mktemp -d -p "$tmp")
-    # Older commits have the bench one folder higher.
-    local source=$dir/benches/icount/icount.rs
-    [ -e "$source" ] || source=$dir/benches/icount.rs
+    # Some older commits have the bench in the folder of its package.
+    local source=$dir/benches/icount.rs
+    [ -e "$source" ] || source=$dir/benches/icount/icount.rs
     # The benches do an operation on this many messages.
     messages=$(sed -n 's/^const MESSAGES: usize = \([0-9]*\);$/\1/p' "$source")
     [ -n "$messages" ] || fail "$source does not say how many messages it measures"

@@ -1,4 +1,4 @@
-//! Tests the implementation of early commits, which Go's raft does not have. `tests/model.rs` checks the rule itself.
+//! Tests the implementation of early commits, which Go's raft does not have. `tests/model` checks the rule itself.
 
 use raftwire::MemberId;
 use raftwire::raftpb::{ConfChange, Dialect, Entry, EntryType, Message, MessageType, Wire};

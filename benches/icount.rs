@@ -8,7 +8,6 @@
 #![allow(unused_qualifications, reason = "what gungraun's macros expand to")]
 
 mod exchange;
-#[path = "../support/mod.rs"]
 mod support;
 
 use exchange::Exchange;

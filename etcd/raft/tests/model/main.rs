@@ -7,7 +7,6 @@
 //! An election is one atomic step, because a voter rejects entries of older terms.
 //! Clocks and leadership transfers are not modelled, because they only decide when an election begins.
 
-#[path = "model/product.rs"]
 mod product;
 
 use stateright::{Checker, Model, Property};

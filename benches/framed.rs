@@ -4,7 +4,6 @@
 //! The contenders alternate, and each cell is the median of its trials. An argument selects the shapes whose name contains it.
 
 mod rivals;
-#[path = "../support/mod.rs"]
 mod support;
 
 use futures_util::{SinkExt, StreamExt};
