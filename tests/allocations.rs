@@ -2,10 +2,6 @@
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "a test")]
 
-#[allow(dead_code, reason = "this test needs only a part")]
-#[path = "integration/support/tcp.rs"]
-mod tcp;
-
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use raftwire::buf::{Need, Pool, PoolConfig, ReceiveBuffer, WriteQueue};
 use raftwire::codec::{
@@ -16,7 +12,7 @@ use raftwire::transport::{
     GroupRouter, MessageHandler, Secret, SharedListener, Transport, TransportConfig,
 };
 use raftwire::{ClusterId, GroupId, MemberId};
-use raftwire_testkit::CountingAllocator;
+use raftwire_testkit::{CountingAllocator, tcp};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};

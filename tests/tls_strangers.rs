@@ -8,15 +8,13 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 #![allow(clippy::disallowed_methods, reason = "a test may ask the clock")]
 
-#[path = "integration/support/tcp.rs"]
-mod tcp;
-
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::tls::Tls;
 use raftwire::transport::{Driver, Event, MessageHandler, PeerUrl, Transport, TransportConfig};
 use raftwire::{ClusterId, MemberId};
-use raftwire_testkit::CountingAllocator;
 use raftwire_testkit::authority::Authority;
+use raftwire_testkit::tcp::{self, address_of, all_open};
+use raftwire_testkit::{CountingAllocator, block_until};
 use socket2::{Domain, Socket, Type};
 use std::collections::VecDeque;
 use std::io::{Read, Write};
@@ -24,7 +22,6 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
-use tcp::{address_of, all_open, block_until};
 
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator::new();

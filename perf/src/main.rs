@@ -5,7 +5,6 @@ mod bench;
 mod cluster;
 mod grpc;
 mod member;
-mod ports;
 mod replace;
 mod runner;
 mod scenes;

@@ -5,8 +5,9 @@
 use std::fs::{self, OpenOptions};
 use std::path::{Path, PathBuf};
 
+use raftwire_launcher::log::quoted;
+
 use crate::bench::report::escape;
-use crate::member::log::quoted;
 use crate::runner::error::RunError;
 
 const FAILED_COLOUR: &str = "#e5484d";

@@ -16,6 +16,7 @@ use raftwire::buf::{Pool, PoolConfig, ReceiveBuffer, WriteQueue};
 use raftwire::codec::framed::MsgAppV2;
 use raftwire::codec::{CodecConfig, FrameKind, msgappv2};
 use raftwire::raftpb::{Message, RaftMessage};
+use raftwire_launcher::usage::memory_bytes;
 use raftwire_testkit::CountingAllocator;
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
@@ -133,9 +134,7 @@ fn consumer(
 }
 
 fn peak_rss_kib() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let line = status.lines().find(|line| line.starts_with("VmHWM:"));
-    line.and_then(|line| line.split_whitespace().nth(1)?.parse().ok()).unwrap_or_default()
+    memory_bytes(std::process::id(), "VmHWM").unwrap_or_default() >> 10
 }
 
 /// Encodes and decodes messages of `shape`, and returns the number of allocations after the

@@ -4,7 +4,6 @@
 //! that messages are lost or late only if a connection breaks, and that everything works once connections no
 //! longer break.
 
-use crate::support::tcp::{all_open, block_until, start};
 use bytes::Bytes;
 use fastrand::Rng;
 use raftwire::raftpb::{Entry, Message, MessageType};
@@ -13,6 +12,8 @@ use raftwire::transport::{
     SendError, Transport, TransportConfig,
 };
 use raftwire::{ClusterId, MemberId};
+use raftwire_testkit::block_until;
+use raftwire_testkit::tcp::{all_open, start};
 use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::net::Shutdown;

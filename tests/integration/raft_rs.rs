@@ -6,7 +6,6 @@
 
 #![allow(clippy::cast_possible_truncation, reason = "ids are small")]
 
-use crate::support::tcp::{block_until, start};
 use protobuf::Message as _;
 use raft::eraftpb::{
     ConfChange, ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState, Entry, EntryType,
@@ -19,6 +18,8 @@ use raftwire::transport::{
     Driver, MessageHandler, PeerUrl, SnapshotBody, SnapshotReader, Transport, TransportConfig,
 };
 use raftwire::{ClusterId, MemberId};
+use raftwire_testkit::block_until;
+use raftwire_testkit::tcp::start;
 use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, mpsc};

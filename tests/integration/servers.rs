@@ -5,7 +5,6 @@
 
 #![allow(clippy::disallowed_methods, reason = "a test may start threads and ask the clock")]
 
-use crate::support::tcp::{address_of, all_open, block_until, start};
 use raftwire::buf::{Pool, ReceiveBuffer};
 use raftwire::codec::{CodecConfig, message, msgappv2};
 use raftwire::http::StreamRequest;
@@ -17,8 +16,10 @@ use raftwire::transport::{
 };
 use raftwire::{ClusterId, MemberId};
 use raftwire_testkit::authority::Authority;
+use raftwire_testkit::block_until;
 use raftwire_testkit::port::ReservedPort;
 use raftwire_testkit::process;
+use raftwire_testkit::tcp::{address_of, all_open, start};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};

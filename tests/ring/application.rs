@@ -2,15 +2,11 @@
 //!
 //! `.ci/run provider` builds it outside the workspace, whose tests have aws-lc-rs.
 
-#[expect(dead_code, reason = "other tests use the rest")]
-#[path = "../testkit/src/authority.rs"]
-mod authority;
-
-use authority::Authority;
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::tls::{Tls, TlsError};
 use raftwire::transport::{Cleartext, Driver, PeerUrl, Transport, TransportConfig};
 use raftwire::{ClusterId, MemberId};
+use raftwire_testkit::authority::Authority;
 use std::assert_matches;
 use std::net::TcpListener;
 use std::sync::{Arc, mpsc};

@@ -5,17 +5,14 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
-#[path = "integration/support/mod.rs"]
-mod support;
-
 use bytes::Bytes;
 use raftwire_consensus::Node;
 use raftwire_consensus::NodeConfig;
 use raftwire_etcd::parts::Applier;
+use raftwire_memberkit::{Cluster, Keys};
 use raftwire_testkit::CountingAllocator;
 use std::sync::Arc;
 use std::time::Duration;
-use support::{Cluster, Keys};
 
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator::new();

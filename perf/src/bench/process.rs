@@ -14,6 +14,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 pub(crate) use raftwire_embedded::Url;
+use raftwire_launcher::process;
+use raftwire_launcher::usage::memory_bytes;
 use rustix::time::{ClockId, clock_gettime};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -22,8 +24,7 @@ use super::error::BenchError;
 use super::report::About;
 use super::report::row::ETCD;
 use crate::allocator;
-use crate::member::usage::memory_bytes;
-use crate::member::{Kind, Program, process};
+use crate::member::{Kind, Program};
 
 /// A program that is measured.
 #[derive(Clone, Debug)]
@@ -153,7 +154,7 @@ impl Process {
 
     /// Returns the most memory that the process has held, or 0 if the kernel does not tell.
     pub(crate) fn peak_memory_bytes(&self) -> u64 {
-        memory_bytes(self.id(), "VmHWM:")
+        memory_bytes(self.id(), "VmHWM").unwrap_or(0)
     }
 }
 

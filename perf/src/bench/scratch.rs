@@ -9,13 +9,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{fs, io, thread};
 
+use raftwire_launcher::log;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::bench::error::BenchError;
 use crate::bench::leftovers::{PREFIX, remove, remove_leftovers};
 use crate::bench::medium::{DISK, TMPFS, expect_medium, folder_on_disk};
 use crate::bench::room::{expect_room, free_bytes};
-use crate::member::log;
 
 /// A run fails when one of its folders has less free space than this.
 const FREE_BYTES_MIN: u64 = 32 << 20;

@@ -8,7 +8,7 @@
 //! ```
 
 use super::format_0;
-use crate::member::Addresses;
+use raftwire_launcher::ports::Addresses;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write};

@@ -6,7 +6,8 @@
 use super::log_file::LogFile;
 use super::screen::Screen;
 use crate::member::COMMAND;
-use crate::member::process::Process;
+use raftwire_launcher::log::{SERVING, address_of};
+use raftwire_launcher::process::Process;
 use rustix::process::Signal;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
@@ -15,8 +16,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use tokio::sync::watch;
 
-/// The message of the log line that a member writes when clients can connect.
-const READY: &str = r#""msg":"serving client traffic""#;
 /// A longer log line is read in parts.
 const LINE_BYTES_MAX: u64 = 64 << 10;
 
@@ -104,7 +103,7 @@ impl Member {
             }
             let text = String::from_utf8_lossy(&line);
             screen.log(self.number, text.trim_end());
-            if text.contains(READY) {
+            if address_of(SERVING, &text).is_some() {
                 let Self { number, pid, .. } = self;
                 screen.say(format_args!("member {number} serves clients, process {pid}"));
                 let _ = progress.send(Progress::Ready);

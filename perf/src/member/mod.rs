@@ -1,9 +1,8 @@
-//! Starts, watches and stops the members of `cluster`, `replace`, `scenes` and `bench`. Each is a process.
+//! The members of `replace`, `scenes` and `bench`, and the member that is built into this command.
+//!
+//! `raftwire-launcher` has their ports, flags, processes and logs. This module adds their programs and their status.
 
 mod built_in;
-mod flags;
-pub(crate) mod log;
-pub(crate) mod process;
 mod program;
 pub(crate) mod usage;
 pub(crate) mod wait;
@@ -20,12 +19,14 @@ use std::time::Duration;
 use raftwire::transport::PeerUrl;
 use raftwire_etcd::messages::StatusResponse;
 use raftwire_etcd::program::member_id;
+use raftwire_launcher::flags::founder_flags;
+use raftwire_launcher::log;
+use raftwire_launcher::ports::Addresses;
+use raftwire_launcher::process::{self, Process};
 use rustix::process::Signal;
 
 use crate::grpc::{Channel, Target};
 pub(crate) use built_in::run;
-pub(crate) use flags::{Addresses, founder_flags};
-use process::Process;
 pub(crate) use program::{Kind, Program};
 use wait::patiently;
 

@@ -6,13 +6,13 @@ use std::process::Stdio;
 use std::time::Duration;
 use std::{fmt, io};
 
+use raftwire_launcher::log::{printable, quoted};
+use raftwire_launcher::process::{self, Process};
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe::Receiver;
 use tokio::time::timeout;
 
 use super::COMMAND;
-use super::log::{printable, quoted};
-use super::process::{self, Process};
 
 const ETCD_RELEASES: [&str; 4] = ["3.4.", "3.5.", "3.6.", "3.7."];
 

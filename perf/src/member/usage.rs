@@ -6,8 +6,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 use std::{fs, io, thread};
 
-use nix::time::ClockId;
-use nix::unistd::Pid;
+use raftwire_launcher::usage::{cpu_time, memory_bytes};
 
 const MEMORY_PAUSE: Duration = Duration::from_millis(20);
 
@@ -58,7 +57,8 @@ impl Usage {
         let io = fs::read_to_string(format!("/proc/{process}/io"))?;
         let written = io.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok());
         let (threads, written_bytes) = (threads.collect(), written.unwrap_or(0));
-        Ok(Self { cpu_ns: cpu_ns(process)?, threads, written_bytes })
+        let cpu_ns = cpu_time(process)?.as_nanos().try_into().map_err(io::Error::other)?;
+        Ok(Self { cpu_ns, threads, written_bytes })
     }
 
     pub(crate) fn since(&self, before: &Self) -> Used {
@@ -80,23 +80,9 @@ impl Usage {
     }
 }
 
-/// Reads the processor clock of a process. `/proc/PID/stat` counts only in steps of 10 ms.
-pub(super) fn cpu_ns(process: u32) -> io::Result<u64> {
-    let time = ClockId::pid_cpu_clock_id(Pid::from_raw(process.cast_signed()))?.now()?;
-    u64::try_from(Duration::from(time).as_nanos()).map_err(io::Error::other)
-}
-
-/// Returns the memory that a process holds now, without files that it maps.
+/// Returns the memory that a process holds now, without files that it maps, or 0 if the kernel does not tell.
 pub(crate) fn anonymous_memory_bytes(process: u32) -> u64 {
-    memory_bytes(process, "RssAnon:")
-}
-
-/// Returns a field of `/proc/PID/status`, or 0 if the kernel does not tell.
-pub(crate) fn memory_bytes(process: u32, field: &str) -> u64 {
-    let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
-    let found = status.lines().find_map(|line| line.strip_prefix(field));
-    let kib = found.and_then(|found| found.trim().strip_suffix(" kB")?.parse::<u64>().ok());
-    kib.unwrap_or(0) * 1024
+    memory_bytes(process, "RssAnon").unwrap_or(0)
 }
 
 /// Finds the peak of the anonymous memory of some processes.

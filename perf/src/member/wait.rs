@@ -4,10 +4,11 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
 use raftwire_etcd::messages::{MoveLeaderRequest, StatusRequest, StatusResponse};
+use raftwire_launcher::leader::{self, View};
+use raftwire_launcher::log::printable;
 use tokio::time::{sleep, timeout};
 
 use super::Member;
-use super::log::printable;
 use crate::grpc::{Channel, Target};
 
 /// How long a member may take to start, to stop, or to answer.
@@ -80,12 +81,14 @@ pub(crate) async fn leadership(members: &[Member]) -> Result<Leadership, String>
 /// Asks once who leads. Returns a connection to each member too.
 pub(crate) async fn agreed(members: &[Member]) -> Result<(Leadership, Vec<Channel>), String> {
     let all = try_join_all(members.iter().map(Member::connect)).await?;
-    let mut views: Vec<_> =
-        all.iter().map(|(_, status)| (status.leader, status.raft_term)).collect();
-    views.dedup();
-    let [(id, term)] = views[..] else { return Err("they name different leaders".to_owned()) };
-    let leader =
-        members.iter().position(|member| member.id.get() == id).ok_or("none of them leads")?;
+    let view = |(member, (_, status)): (&Member, &(Channel, StatusResponse))| View {
+        id: member.id.get(),
+        term: status.raft_term,
+        leader: status.leader,
+    };
+    let views: Vec<_> = members.iter().zip(&all).map(view).collect();
+    let leader = leader::agreed(&views)?;
+    let term = views[leader].term;
     Ok((Leadership { leader, term }, all.into_iter().map(|(channel, _)| channel).collect()))
 }
 

@@ -14,6 +14,9 @@ use bytes::Bytes;
 use clap::value_parser;
 use futures_util::future::try_join_all;
 use raftwire_etcd::messages::{MemberAddRequest, MemberAddResponse};
+use raftwire_launcher::flags::{JOINS, founder_flags};
+use raftwire_launcher::log::printable;
+use raftwire_launcher::ports::Addresses;
 use raftwire_mvcc::messages::{
     PutRequest, RangeRequest, RangeResponse, Request, RequestOp, TxnRequest,
 };
@@ -27,9 +30,8 @@ use super::screen::Screen;
 use crate::bench::machine::Machine;
 use crate::bench::room::expect_room_for_data;
 use crate::bench::scratch::Scratch;
-use crate::member::log::printable;
 use crate::member::wait::{PATIENCE, PAUSE, leadership, patiently, while_alive};
-use crate::member::{Addresses, Member, Program, founder_flags};
+use crate::member::{Member, Program};
 use crate::runner::QUOTA;
 use crate::runner::error::RunError;
 
@@ -208,7 +210,7 @@ async fn join(
     let both = founder_flags(&[leader.addresses, addresses], ["http"; 2], "none", |_| {
         Member::data_dir(number)
     });
-    let flags = [&both[1][..], &[QUOTA.into(), "--initial-cluster-state=existing".into()]].concat();
+    let flags = [&both[1][..], &[QUOTA.into(), JOINS.into()]].concat();
     let member = Member::new(number, id, addresses, flags, scratch.path());
 
     let began = Instant::now();

@@ -24,6 +24,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::value_parser;
+use raftwire_launcher::log::quoted;
 
 use crate::bench::machine::{Machine, ProcessorTime};
 use crate::bench::medium::folder_on_disk;
@@ -31,7 +32,6 @@ use crate::bench::report::USED_BY_OTHERS_MAX;
 use crate::bench::room::expect_room_for_data;
 use crate::bench::scratch::{self, Scratch};
 use crate::member::Member;
-use crate::member::log::quoted;
 use crate::member::wait::while_alive;
 use crate::runner::error::RunError;
 use crate::runner::load::{self, Load};

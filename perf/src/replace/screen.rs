@@ -10,12 +10,12 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use raftwire_launcher::log::quoted;
 use tokio::time::sleep;
 
 use super::programs::Programs;
 use crate::bench::scratch::Scratch;
 use crate::member::Member;
-use crate::member::log::quoted;
 use crate::runner::error::RunError;
 use crate::runner::timeline::{Figures, MEMBERS, Sample, Timeline};
 

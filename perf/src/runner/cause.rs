@@ -6,6 +6,7 @@ use std::time::Duration;
 use raftwire_etcd::messages::{
     CompactionRequest, MemberAddRequest, MemberListRequest, MembersResponse,
 };
+use raftwire_launcher::process::Process;
 use rustix::process::Signal;
 use serde_json::json;
 use tokio::sync::MutexGuard;
@@ -18,7 +19,6 @@ use super::strace::{self, Delay};
 use super::switch::cut_links;
 use super::{Runner, SET_UP_TIME_MAX, call, lacks, revision, within};
 use crate::member::Member;
-use crate::member::process::Process;
 use crate::member::wait::make_leader;
 
 /// How long the runner waits for a replaced member or a compaction. After this time it continues without them.

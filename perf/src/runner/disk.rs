@@ -5,11 +5,12 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use raftwire_launcher::process;
 use tokio::task::spawn_blocking;
 
 use super::event::Files;
 use super::{SET_UP_TIME_MAX, within};
-use crate::member::{Member, process};
+use crate::member::Member;
 
 /// The prefixes of the old and the current value of the key that gets damaged. Each value ends with the digit 0.
 pub(crate) const SUPERSEDED: &str = "the superseded value ";

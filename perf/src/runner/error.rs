@@ -2,8 +2,9 @@
 
 use std::io;
 
+use raftwire_launcher::log::printable;
+
 use crate::bench::error::BenchError;
-use crate::member::log::printable;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RunError {

@@ -4,13 +4,13 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use raftwire_launcher::log::{self, quoted};
+use raftwire_launcher::process::Process;
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::unix::pipe::Receiver;
 
 use super::error::RunError;
-use crate::member::log::{self, quoted};
-use crate::member::process::Process;
 
 pub(crate) struct Helper {
     process: Process,

@@ -10,13 +10,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use prost::Message;
+use raftwire_launcher::log::printable;
 use raftwire_mvcc::messages::{PutRequest, PutResponse};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::timeline::{MEMBERS, Put, Timeline};
 use crate::grpc::{Method, frame};
 use crate::member::Member;
-use crate::member::log::printable;
 use crate::member::wait::patiently;
 
 /// A put fails after this time. That is how a client notices a put that an old leader has dropped.

@@ -5,9 +5,9 @@ use std::process::Stdio;
 use std::time::Duration;
 use std::{fs, io};
 
+use raftwire_launcher::process::{self, Process};
 use tokio::time::{sleep, timeout};
 
-use crate::member::process::{self, Process};
 use crate::member::wait::PAUSE;
 
 /// raftwire syncs its log with `pwritev2` and `RWF_DSYNC`.

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use std::{io, thread};
 
 use futures_util::future::try_join_all;
+use raftwire_launcher::process;
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -16,7 +17,7 @@ use super::Programs;
 use super::scene::Scene;
 use super::site::Site;
 use crate::member::wait::make_leader;
-use crate::member::{Member, Program, process};
+use crate::member::{Member, Program};
 use crate::runner::disk::{CURRENT, Disk, SUPERSEDED};
 use crate::runner::error::RunError;
 use crate::runner::event::Kind;

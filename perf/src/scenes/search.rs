@@ -8,6 +8,7 @@ use std::time::Duration;
 use std::{env, fs};
 
 use futures_util::future::join_all;
+use raftwire_launcher::process;
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, RwLock};
 use tokio::time::timeout;
@@ -17,7 +18,6 @@ use super::judge::{Difference, fails_more, worse};
 use super::scene::Scene;
 use super::{Args, Programs, wanted};
 use crate::bench::scratch::Scratch;
-use crate::member::process;
 use crate::runner::error::RunError;
 use crate::runner::event::Kind;
 use crate::runner::helper::Helper;

@@ -4,10 +4,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::{env, io};
 
+use raftwire_launcher::flags::JOINS;
+use raftwire_launcher::ports::Addresses;
 use raftwire_relay::namespace::Namespace;
 
 use super::scene::{Scene, Way};
-use crate::member::{Addresses, Member};
+use crate::member::Member;
 use crate::runner::disk::Disk;
 use crate::runner::error::RunError;
 use crate::runner::event::Kind;
@@ -78,7 +80,7 @@ fn members(scene: &Scene, namespaces: &[Namespace]) -> io::Result<Vec<Member>> {
     let (advertised, folder) = (addresses(ADVERTISED_PORT), env::temp_dir());
     let mut members =
         Member::founders_at(&advertised[..scene.members], &own, &folder, "http", &[])?;
-    let joins = ["--initial-cluster-state=existing".to_owned()];
+    let joins = [JOINS.to_owned()];
     let all = Member::founders_at(&advertised, &own, &folder, "http", &joins)?;
     members.extend(all.into_iter().skip(scene.members));
     Ok(members)

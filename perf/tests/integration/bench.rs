@@ -1,6 +1,7 @@
 //! `raftwire bench` from end to end. A test cannot judge how good the figures are.
 
-use crate::support::{assert_exit, clean_text, command, kill, run, stderr, stdout, wait_within};
+use crate::support::{assert_exit, clean_text, command, kill, run, stderr, stdout};
+use raftwire_testkit::block_within;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
@@ -477,7 +478,7 @@ fn an_interrupt_removes_the_data_and_ends_the_members() {
         .spawn()
         .unwrap();
     let patience = Duration::from_secs(60);
-    wait_within(patience, "a log", || has_log(folder.path()));
+    block_within(patience, "a log", || has_log(folder.path()));
     // Two clusters of three. The second one records its commits.
     let members = children_of(child.id());
     assert!(members.len() >= 3);
@@ -487,7 +488,7 @@ fn an_interrupt_removes_the_data_and_ends_the_members() {
     assert_eq!(child.wait().unwrap().code(), Some(130));
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0, "data is removed");
     let has_ended = |id| !Path::new(&format!("/proc/{id}/exe")).exists();
-    wait_within(patience, "the end of the members", || members.iter().all(has_ended));
+    block_within(patience, "the end of the members", || members.iter().all(has_ended));
 }
 
 /// Returns true once the third member of a cluster has a log.

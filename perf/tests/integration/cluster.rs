@@ -4,10 +4,11 @@
 
 mod released;
 
-use crate::support::{assert_exit, command, kill, spawn, stderr, wait_within};
+use crate::support::{assert_exit, command, kill, spawn, stderr};
 use raftwire::transport::Driver;
 use raftwire_memberkit::client::Client;
 use raftwire_mvcc::messages::PutRequest;
+use raftwire_testkit::block_within;
 use raftwire_testkit::process::Killed;
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Write};
@@ -276,7 +277,7 @@ fn members_stop_if_the_command_is_killed() {
     kill("-KILL", cluster.child.0.id());
     cluster.child.0.wait().unwrap();
     let have_ended = || !cluster.members.values().any(|process| is_running(process));
-    wait_within(END_TIMEOUT, "the end of the members", have_ended);
+    block_within(END_TIMEOUT, "the end of the members", have_ended);
     // The cluster can be started again.
     Cluster::start(dir.path(), &[]).stop("-INT");
 }

@@ -4,6 +4,7 @@ use crate::support::{
     assert_exit, clean, clean_text, command, frames, inspect, run, session_named, sessions, spawn,
     stderr, stdout,
 };
+use raftwire_launcher::usage::memory_bytes;
 use std::io::{self, Write};
 
 #[test]
@@ -280,14 +281,10 @@ fn memory_does_not_grow_with_the_stream() {
         stdin.write_all(&piece).unwrap();
     }
     // Standard input is still open, so the command waits. It has read everything but the content of the pipe.
-    let status = std::fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap();
+    let [peak, files] = ["VmHWM", "RssFile"].map(|field| memory_bytes(child.id(), field).unwrap());
     drop(stdin);
     assert!(child.wait().unwrap().success());
     reader.join().unwrap();
-    let kib = |field: &str| -> u64 {
-        let value = status.lines().find_map(|line| line.strip_prefix(field)).unwrap();
-        value.trim().trim_end_matches(" kB").parse().unwrap()
-    };
-    let peak_kib = kib("VmHWM:").saturating_sub(kib("RssFile:"));
+    let peak_kib = peak.saturating_sub(files) >> 10;
     assert!(peak_kib < PEAK_KIB_MAX, "{peak_kib} KiB");
 }

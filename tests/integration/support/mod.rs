@@ -1,9 +1,8 @@
 //! Loads the golden vectors: messages, and the bytes that etcd's encoders wrote for them.
 //!
-//! The submodules have what several tests need to decode a stream, or to start a transport.
+//! The submodule has what several tests need to decode a stream.
 
 pub(crate) mod connection;
-pub(crate) mod tcp;
 
 use bytes::Bytes;
 use raftwire::MemberId;

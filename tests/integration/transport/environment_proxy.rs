@@ -1,9 +1,9 @@
 //! Members with `HTTP_PROXY`.
 
 use super::calls::{body, call, echo};
-use super::support::http_proxy::{HttpProxy, LOGIN, Mode};
 use super::support::*;
 use raftwire::transport::{Proxies, SnapshotBody};
+use raftwire_testkit::http_proxy::{HttpProxy, LOGIN, Mode};
 
 /// The direct network, and the one behind the proxy at `proxy:2380`.
 struct Site {

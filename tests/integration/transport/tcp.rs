@@ -1,10 +1,10 @@
 //! Two members over TCP, in real time.
 
 use super::support::*;
-use crate::support::tcp::start;
 use raftwire::codec::CodecConfig;
 use raftwire::codec::framed::MsgAppV2;
 use raftwire::transport::SnapshotBody;
+use raftwire_testkit::tcp::start;
 use std::io::{Read, Write};
 use tokio_util::codec::Encoder;
 

@@ -1,7 +1,5 @@
 //! A client of etcd's API.
 
-#![allow(clippy::missing_errors_doc, reason = "each error is the status of a call")]
-
 use crate::requests::{decode_pair, put_request, range_request, watch_request};
 use futures_util::{Stream, StreamExt, stream};
 use prost::Message;

@@ -10,12 +10,14 @@
 //! | [`linearize`] | checks whether a history of reads and writes is linearizable | |
 //! | [`wal`] | records and options for tests of the log | |
 //! | `fuzzing` | the fuzz targets of the storage, which tests also run over the committed corpus | `fuzzing` |
-//! | `authority` | certificates | `net` |
+//! | `authority` | certificates | `authority` or `net` |
+//! | `http_proxy` | a proxy for HTTP and SOCKS | `net` |
 //! | `lan` | a network in memory with delays below a millisecond | `net` |
 //! | `links` | a network in memory with slow links | `net` |
 //! | `port` | reserves a port for a member that starts later | `net` |
 //! | `proxy` | a TCP proxy that splits, joins and drops bytes | `net` |
-//! | `until` | waits for a condition | `net` |
+//! | `tcp` | starts a transport on a free port | `net` |
+//! | `until`, `block_until` | wait for a condition | `net` |
 //! | `group` | a raft group in one thread | `raft` |
 //! | `raft_script` | reads the test scripts of Go's raft | `raft` |
 //!
@@ -32,7 +34,7 @@
 
 mod allocator;
 mod alone;
-#[cfg(feature = "net")]
+#[cfg(feature = "authority")]
 pub mod authority;
 mod deadline;
 mod disk;
@@ -41,6 +43,8 @@ pub mod fuzzing;
 #[cfg(feature = "raft")]
 pub mod group;
 pub mod history;
+#[cfg(feature = "net")]
+pub mod http_proxy;
 #[cfg(feature = "net")]
 pub mod lan;
 pub mod linearize;
@@ -56,6 +60,8 @@ pub mod process;
 pub mod proxy;
 #[cfg(feature = "raft")]
 pub mod raft_script;
+#[cfg(feature = "net")]
+pub mod tcp;
 pub mod wal;
 
 pub use allocator::CountingAllocator;
@@ -63,5 +69,5 @@ pub use alone::alone;
 pub use deadline::deadline;
 pub use disk::{FaultDisk, SECTOR_BYTES};
 #[cfg(feature = "net")]
-pub use poll::until;
+pub use poll::{block_until, block_within, poll_within, until};
 pub use raftwire_storage::disk::Disk;

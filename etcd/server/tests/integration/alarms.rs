@@ -2,8 +2,8 @@
 
 mod failed_snapshots;
 
-use crate::support::{Site, http_get, put_request, until_true};
 use raftwire_etcd::messages::*;
+use raftwire_memberkit::{Site, http_get, put_request, until_true};
 use raftwire_mvcc::messages::{DeleteRangeRequest, DeleteRangeResponse};
 use tonic::Status;
 

@@ -1,15 +1,15 @@
 //! etcd's API on three members in one process, over real sockets.
 
 use crate::gateway::raw::Raw;
-use crate::support::{
-    CLUSTER, Cluster, Local, decode_pair, leased_put, put_request, range_request, txn_request,
-    voter_request, watch_request,
-};
 use bytes::Bytes;
 use raftwire_consensus::NodeConfig;
 use raftwire_etcd::messages::*;
 use raftwire_etcd::parts::Assembly;
 use raftwire_memberkit::client::Client;
+use raftwire_memberkit::{
+    CLUSTER, Cluster, Local, decode_pair, leased_put, put_request, range_request, txn_request,
+    voter_request, watch_request,
+};
 use raftwire_mvcc::messages::{
     Compare, DeleteRangeRequest, DeleteRangeResponse, Event, PutRequest, PutResponse, RangeRequest,
     RangeResponse, Request, TxnRequest, TxnResponse, WatchResponse,

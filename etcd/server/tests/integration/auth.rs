@@ -4,10 +4,10 @@ mod waiting;
 mod watches;
 
 use crate::interop::beside_etcd;
-use crate::support::{Cluster, leased_put, range_request, until};
 use prost::Message;
 use raftwire_etcd::messages::*;
 use raftwire_memberkit::client::Client;
+use raftwire_memberkit::{Cluster, leased_put, range_request, until};
 use raftwire_mvcc::messages::RangeResponse;
 
 const PASSWORD: &str = "correct horse";
@@ -18,7 +18,7 @@ fn call<A: Message + Default + 'static>(
     method: &'static str,
     request: impl Message + 'static,
 ) -> Result<A, String> {
-    crate::support::call(client, method, request).map_err(|status| status.message().to_owned())
+    raftwire_memberkit::call(client, method, request).map_err(|status| status.message().to_owned())
 }
 
 /// Returns whether a leader election may have caused this error message.

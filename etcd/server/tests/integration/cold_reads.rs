@@ -1,12 +1,12 @@
 //! A read that waits for the disk does not stop the other connections of its thread.
 
-use crate::support::{
-    Cluster, Local, decode_pair, listen, range_request, txn_request, watch_request,
-};
 use futures_util::future::join_all;
 use prost::Message;
 use raftwire_bolt::File as Database;
 use raftwire_memberkit::client::Client;
+use raftwire_memberkit::{
+    Cluster, Local, decode_pair, listen, range_request, txn_request, watch_request,
+};
 use raftwire_mvcc::messages::{RangeRequest, Request, TxnResponse, WatchResponse};
 use raftwire_storage::disk::{Disk, DiskError, File, OsDisk};
 use raftwire_testkit::until;

@@ -1,11 +1,11 @@
 //! After the same random calls, the counters of etcd and of raftwire have grown by the same amounts.
 
 use crate::gateway::web::Web;
-use crate::support::{
-    Cluster, Program, Site, http_get, put_request, range_request, txn_request, until, wait,
-};
 use fastrand::Rng;
 use raftwire_etcd::messages::{CompactionRequest, LeaseRevokeRequest};
+use raftwire_memberkit::{
+    Cluster, Program, Site, http_get, put_request, range_request, txn_request, until, wait,
+};
 use raftwire_mvcc::messages::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, Request, TxnRequest,
 };

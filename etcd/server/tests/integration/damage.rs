@@ -2,13 +2,13 @@
 //!
 //! If mending is allowed, the damaged member then replaces its database.
 
-use crate::support::{
-    Cluster, Member, Program, Site, check_dir, http_get, http_send, tests_with_etcd, until,
-    until_true, voter_request, wait,
-};
 use prost::Message;
 use raftwire_bolt::{Batch, Database};
 use raftwire_etcd::messages::*;
+use raftwire_memberkit::{
+    Cluster, Member, Program, Site, check_dir, http_get, http_send, tests_with_etcd, until,
+    until_true, voter_request, wait,
+};
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;

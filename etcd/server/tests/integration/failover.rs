@@ -6,13 +6,13 @@
 
 mod locks;
 
-use crate::support::load::StopOnDrop;
-use crate::support::{
+use raftwire_etcd::messages::LeaseGrantRequest;
+use raftwire_memberkit::client::Client;
+use raftwire_memberkit::load::StopOnDrop;
+use raftwire_memberkit::{
     Cluster, Program, Site, decode_pair, leased_put, range_request, tests_with_etcd, until,
     until_true, wait,
 };
-use raftwire_etcd::messages::LeaseGrantRequest;
-use raftwire_memberkit::client::Client;
 use raftwire_mvcc::messages::WatchResponse;
 use rustix::process::Signal;
 use std::collections::BTreeMap;

@@ -3,9 +3,9 @@
 #![cfg(target_os = "linux")]
 
 use crate::limits::frames::{Connection, RANGE, prefixed};
-use crate::support::{Site, range_request, wait};
 use prost::Message;
 use raftwire_etcd::messages::{CompactionRequest, CompactionResponse};
+use raftwire_memberkit::{Site, range_request, wait};
 use std::time::Duration;
 use tokio::time::timeout;
 

@@ -6,11 +6,13 @@
 
 #![cfg(unix)]
 
-use crate::support::checks::check_requests;
-use crate::support::load::{Load, Running};
-use crate::support::{Cluster, ETCD_TIMING, Local, Program, copy_dir, peer_program, until_true};
 use raftwire::raftpb::{Dialect, Snapshot, SnapshotMetadata};
 use raftwire_consensus::{MemberChange, NodeConfig};
+use raftwire_memberkit::checks::check_requests;
+use raftwire_memberkit::load::{Load, Running};
+use raftwire_memberkit::{
+    Cluster, ETCD_TIMING, Local, Program, copy_dir, peer_program, until_true,
+};
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::snap;
 use raftwire_storage::wal::{self, Record, RecordKind, SnapshotRecord, Wal, WalReader};

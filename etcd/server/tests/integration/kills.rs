@@ -8,10 +8,10 @@
 
 #![cfg(unix)]
 
-use crate::support::Cluster;
-use crate::support::checks::{CheckCounts, check_requests};
-use crate::support::faults::{FaultCounts, Kinds, cause_faults, kills, members, seed};
-use crate::support::load::{Load, Running};
+use raftwire_memberkit::Cluster;
+use raftwire_memberkit::checks::{CheckCounts, check_requests};
+use raftwire_memberkit::faults::{FaultCounts, Kinds, cause_faults, kills, members, seed};
+use raftwire_memberkit::load::{Load, Running};
 
 /// With these flags, members take snapshots during a short run.
 const FLAGS: [&str; 2] = ["--snapshot-count=300", "--snapshot-catchup-entries=50"];

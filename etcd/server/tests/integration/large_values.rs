@@ -2,10 +2,10 @@
 //!
 //! Each member has its own receive pool. The tests write much more than its budget.
 
-use crate::support::{Cluster, Local, memory_bytes};
 use raftwire::MemberId;
 use raftwire::buf::{Pool, PoolConfig};
 use raftwire_consensus::{MemberChange, NodeConfig};
+use raftwire_memberkit::{Cluster, Local, memory_bytes};
 
 /// The size of a value. It is smaller in debug builds, which compute checksums slowly.
 const VALUE_BYTES: usize = if cfg!(debug_assertions) { 100_000 } else { 1_000_000 };

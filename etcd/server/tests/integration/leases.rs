@@ -3,7 +3,6 @@
 mod beside_etcd;
 mod busy_store;
 
-use crate::support::{Cluster, Local, Member, http_send, until, until_true, wait};
 use bytes::Bytes;
 use prost::Message;
 use raftwire::transport::{HttpHandler, HttpRequest, HttpResponse, ResponseFuture};
@@ -11,6 +10,7 @@ use raftwire_consensus::{NodeConfig, Role};
 use raftwire_etcd::messages::*;
 use raftwire_etcd::parts::{self, Assembly, Operation, PeerHandler};
 use raftwire_memberkit::client::Client;
+use raftwire_memberkit::{Cluster, Local, Member, http_send, until, until_true, wait};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;

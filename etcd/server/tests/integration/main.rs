@@ -35,7 +35,6 @@ mod scale;
 mod starts;
 mod stolen_ids;
 mod storms;
-mod support;
 mod tools;
 mod v2;
 mod versions;

@@ -1,12 +1,12 @@
 //! Tests of one or three members in one process, with real sockets and disks.
 
-use crate::support::{Cluster, Keys, Local, until_true, wait};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use raftwire::MemberId;
 use raftwire_consensus::Node;
 use raftwire_consensus::{NodeConfig, NodeError, ProposeError, ReadError};
 use raftwire_etcd::parts::Applier;
+use raftwire_memberkit::{Cluster, Keys, Local, until_true, wait};
 use raftwire_mvcc::KeyValue;
 use raftwire_testkit::FaultDisk;
 use std::assert_matches;

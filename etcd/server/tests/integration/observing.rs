@@ -3,7 +3,7 @@
 #![cfg(unix)]
 
 use crate::gateway::web::{Web, start};
-use crate::support::{Cluster, until_true};
+use raftwire_memberkit::{Cluster, until_true};
 use serde_json::Value;
 
 /// The series that the dashboard and the alerts in etcd's `contrib/mixin` query.

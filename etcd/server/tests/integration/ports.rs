@@ -1,9 +1,9 @@
 //! The kinds of addresses that a member listens on.
 
-use crate::support::{FREE_PORTS, Process, call, http_status, our_program, until, wait};
 use raftwire::tls::Tls;
 use raftwire_etcd::messages::MemberUpdateRequest;
 use raftwire_etcd::program::member_id;
+use raftwire_memberkit::{FREE_PORTS, Process, call, http_status, our_program, until, wait};
 use raftwire_testkit::authority::Authority;
 use raftwire_testkit::port::ReservedPort;
 

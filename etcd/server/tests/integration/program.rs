@@ -2,7 +2,7 @@
 
 #![cfg(unix)]
 
-use crate::support::{
+use raftwire_memberkit::{
     Cluster, ETCD_TIMING, Process, Program, Site, http_get, our_program, until_true,
 };
 use serde_json::Value;

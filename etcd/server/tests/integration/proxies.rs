@@ -2,14 +2,11 @@
 
 #![cfg(target_os = "linux")]
 
-#[path = "../../../../tests/integration/transport/support/http_proxy.rs"]
-mod http_proxy;
-
-use crate::support::{Program, Site, lead, learner_request, tls_flags, wait};
-use http_proxy::{HttpProxy, LOGIN, Mode};
 use raftwire::transport::{BoxSocket, Dial, DialFuture, PeerUrl};
 use raftwire_etcd::messages::*;
+use raftwire_memberkit::{Program, Site, lead, learner_request, tls_flags, wait};
 use raftwire_testkit::authority::Authority;
+use raftwire_testkit::http_proxy::{HttpProxy, LOGIN, Mode};
 use rustix::process::Signal;
 use std::net::SocketAddr;
 use tokio::net::{TcpListener, TcpStream};

@@ -1,13 +1,13 @@
 //! Opens the data directories that earlier commits wrote.
 
 use crate::gateway::web::Web;
-use crate::support::{Cluster, FREE_PORTS, Process, leased_put, our_program, until, wait};
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::{Founder, MemberChange};
 use raftwire_etcd::messages::{AuthenticateRequest, AuthenticateResponse};
 use raftwire_etcd::parts::Applier;
 use raftwire_memberkit::client::Client;
 use raftwire_memberkit::released::{contents, path, recorded_contents, unpack};
+use raftwire_memberkit::{Cluster, FREE_PORTS, Process, leased_put, our_program, until, wait};
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::wal;
 use std::path::Path;

@@ -5,9 +5,11 @@
 
 #![cfg(target_os = "linux")]
 
-use crate::support::{Program, Site, put_request, range_request, txn_request, wait, watch_request};
 use futures_util::future::join_all;
 use raftwire_memberkit::client::Client;
+use raftwire_memberkit::{
+    Program, Site, put_request, range_request, txn_request, wait, watch_request,
+};
 use raftwire_mvcc::messages::{RangeRequest, RangeResponse, Request, TxnResponse, WatchResponse};
 use rustix::process::Signal;
 use tonic::Streaming;

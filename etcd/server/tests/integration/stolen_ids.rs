@@ -3,10 +3,10 @@
 
 #![cfg(target_os = "linux")]
 
-use crate::support::{CLUSTER, Cluster, Keys, Member};
 use raftwire::tls::{Tls, TlsConfig};
 use raftwire::transport::BoxSocket;
 use raftwire_consensus::{NodeConfig, Role};
+use raftwire_memberkit::{CLUSTER, Cluster, Keys, Member};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

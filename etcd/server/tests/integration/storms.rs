@@ -4,11 +4,11 @@
 
 #![allow(clippy::disallowed_methods, reason = "the tests measure times")]
 
-use crate::support::{Cluster, ETCD_TIMING, put_request, range_request, wait};
 use futures_util::future::join_all;
 use raftwire::transport::Driver;
 use raftwire_etcd::messages::{WatchOperation, WatchRequest};
 use raftwire_memberkit::client::Client;
+use raftwire_memberkit::{Cluster, ETCD_TIMING, put_request, range_request, wait};
 use raftwire_mvcc::messages::{PutRequest, RangeRequest, WatchCreateRequest, WatchResponse};
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};

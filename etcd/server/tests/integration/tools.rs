@@ -3,7 +3,7 @@
 #![cfg(unix)]
 
 use crate::gateway::web::{Web, start};
-use crate::support::{Cluster, FREE_PORTS, Program, our_program, until_true};
+use raftwire_memberkit::{Cluster, FREE_PORTS, Program, our_program, until_true};
 use raftwire_testkit::port::ReservedPort;
 use std::io::Write;
 use std::os::fd::OwnedFd;

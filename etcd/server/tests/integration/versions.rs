@@ -2,12 +2,12 @@
 
 #![cfg(target_os = "linux")]
 
-use crate::support::Program::{Etcd, Raftwire};
-use crate::support::{Cluster, Program, Site, call, http_get, put_request, until, until_true};
 use raftwire_bolt::{Batch, Database};
 use raftwire_etcd::messages::{
     CompactionRequest, DowngradeAction, DowngradeRequest, DowngradeResponse,
 };
+use raftwire_memberkit::Program::{Etcd, Raftwire};
+use raftwire_memberkit::{Cluster, Program, Site, call, http_get, put_request, until, until_true};
 use raftwire_mvcc::messages::PutResponse;
 use rustix::process::Signal;
 use serde_json::Value;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use raftwire_etcd::messages::{HashKvRequest, HashKvResponse};
+use raftwire_launcher::process::Process;
 use raftwire_mvcc::messages::{RangeRequest, RangeResponse};
 use tokio::time::timeout;
 
@@ -22,7 +23,6 @@ use crate::bench::process::Contender;
 use crate::bench::report::row::COMPRESSING;
 use crate::grpc::{Channel, Target};
 use crate::member::Member;
-use crate::member::process::Process;
 use crate::member::usage::{MemoryWatch, Usage};
 use crate::member::wait::{agreed, leadership, patiently, while_alive};
 

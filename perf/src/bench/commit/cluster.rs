@@ -4,6 +4,8 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use raftwire_launcher::log;
+
 use super::protocol::{Checked, Connect, Elected, Founder, Ran, Run, Sample, Start, Usage};
 use super::trace::Paths;
 use crate::bench::distance::{Distance, Traffic};
@@ -12,7 +14,6 @@ use crate::bench::launch::Launched;
 use crate::bench::process::{CLUSTER, Consumed, Contender, Nothing, Process};
 use crate::bench::syscalls::Counter;
 use crate::bench::trial::Trial;
-use crate::member::log;
 
 #[derive(Debug)]
 pub(crate) struct Cluster(Launched<Process>);

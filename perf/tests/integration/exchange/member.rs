@@ -2,7 +2,6 @@
 
 use super::digest::Digests;
 use super::messages::Messages;
-use crate::support::wait_within;
 use raftwire::raftpb::{Dialect, Message};
 use raftwire::tls::Tls;
 use raftwire::transport::{
@@ -10,6 +9,7 @@ use raftwire::transport::{
     Version,
 };
 use raftwire::{ClusterId, MemberId};
+use raftwire_testkit::block_within;
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -27,7 +27,7 @@ pub(crate) const STREAMS: [StreamKind; 2] = [StreamKind::MsgApp, StreamKind::Mes
 pub(crate) const PATIENCE: Duration = Duration::from_secs(240);
 
 pub(crate) fn wait_until(what: &str, holds: impl FnMut() -> bool) {
-    wait_within(PATIENCE, what, holds);
+    block_within(PATIENCE, what, holds);
 }
 
 /// Takes the place of raft, and keeps digests of the messages and the events.

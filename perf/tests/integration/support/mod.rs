@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 use std::io::Write;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
 
 /// Each dialect's name on the command line, and the vectors that etcd wrote in it.
 pub(crate) const DIALECTS: [(&str, &str); 3] = [
@@ -171,12 +170,4 @@ pub(crate) fn assert_exit(output: &Output, code: i32, said: &str) {
     let error = stderr(output);
     assert!(error.contains(said), "expected {said:?}: {error}");
     assert_eq!(output.status.code(), Some(code), "{error}");
-}
-
-pub(crate) fn wait_within(patience: Duration, what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + patience;
-    while !holds() {
-        assert!(Instant::now() < deadline, "not within {patience:?}: {what}");
-        std::thread::sleep(Duration::from_millis(1));
-    }
 }

@@ -1,12 +1,10 @@
 //! What most tests need: members, clients, messages, and a decoder for what a member wrote.
 
-pub(crate) mod http_proxy;
 pub(crate) mod line;
 mod network;
 mod recorder;
 mod script;
 
-pub(crate) use crate::support::tcp::{address_of, all_open};
 pub(crate) use bytes::{Bytes, BytesMut};
 pub(crate) use network::{Endpoint, Network, read_head};
 pub(crate) use raftwire::codec::FrameKind;
@@ -16,6 +14,7 @@ pub(crate) use raftwire::transport::{
     StreamKind, Transport, TransportConfig, TransportError, Version,
 };
 pub(crate) use raftwire::{ClusterId, MemberId};
+pub(crate) use raftwire_testkit::tcp::{address_of, all_open};
 pub(crate) use recorder::Recorder;
 pub(crate) use script::Action::{Accept, AcceptAll, AcceptAllBut, Block, BlockOnce, Fail};
 pub(crate) use script::{Call, Script, any, plain, vectored};
@@ -26,11 +25,12 @@ pub(crate) use tokio::io::{AsyncReadExt, AsyncWriteExt};
 pub(crate) use tokio::runtime::Handle;
 pub(crate) use tokio::time::{Instant, sleep, timeout};
 
-use crate::support::{connection, tcp};
+use crate::support::connection;
 use raftwire::buf::{Pool, PoolConfig};
 use raftwire::codec;
 use raftwire::codec::framed::{MessageStream, MsgAppV2};
 use raftwire::raftpb::{Snapshot, SnapshotMetadata};
+use raftwire_testkit::tcp;
 use script::{Action, Step};
 use std::ops::Range;
 use std::task::Poll;

@@ -1,7 +1,7 @@
 //! A network in memory. The test decides what each address leads to.
 
-use super::http_proxy::HttpProxy;
 use super::*;
+use raftwire_testkit::http_proxy::HttpProxy;
 use std::collections::HashMap;
 use std::io;
 use std::pin::Pin;

@@ -1,6 +1,6 @@
 //! A follower that cannot save its snapshot.
 
-use crate::support::{Cluster, until_true};
+use raftwire_memberkit::{Cluster, until_true};
 use std::fs;
 
 #[test]

@@ -1,11 +1,11 @@
 //! Calls that wait for longer than their token lives.
 
 use super::{add_user, call, change, token};
-use crate::support::{Site, decode_pair, range_request, soon, until, until_true, wait};
 use bytes::Bytes;
 use prost::Message;
 use raftwire_etcd::messages::*;
 use raftwire_memberkit::client::Client;
+use raftwire_memberkit::{Site, decode_pair, range_request, soon, until, until_true, wait};
 use raftwire_mvcc::messages::{DeleteRangeRequest, RangeResponse};
 use std::time::Duration;
 use tokio::task::JoinHandle;

@@ -1,9 +1,9 @@
 //! Watches whose users lose the right to their keys.
 
 use super::{add_user, change, put, token};
-use crate::support::{Site, decode_pair, soon};
 use raftwire_etcd::messages::*;
 use raftwire_memberkit::client::Client;
+use raftwire_memberkit::{Site, decode_pair, soon};
 use raftwire_mvcc::messages::{WatchCreateRequest, WatchResponse};
 use tonic::{Code, Streaming};
 

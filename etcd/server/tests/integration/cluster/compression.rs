@@ -1,6 +1,6 @@
 //! Members with `RAFTWIRE_PEER_COMPRESSION`.
 
-use crate::support::{Cluster, Site, http_get};
+use raftwire_memberkit::{Cluster, Site, http_get};
 
 /// Returns how many bytes a member has sent to its peers.
 fn sent_bytes(site: &Site) -> f64 {

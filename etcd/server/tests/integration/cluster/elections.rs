@@ -1,8 +1,8 @@
 //! Elections, transfers of leadership, and linearizable reads.
 
-use crate::support::{Cluster, until_true};
 use raftwire::MemberId;
 use raftwire_consensus::{NodeConfig, ReadError};
+use raftwire_memberkit::{Cluster, until_true};
 use std::time::Duration;
 
 fn short_timeout(config: &mut NodeConfig) {

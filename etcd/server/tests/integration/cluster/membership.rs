@@ -1,8 +1,8 @@
 //! Membership changes.
 
-use crate::support::{Cluster, Local};
 use raftwire::MemberId;
 use raftwire_consensus::{MemberChange, NodeError, ProposeError};
+use raftwire_memberkit::{Cluster, Local};
 use std::assert_matches;
 
 #[test]

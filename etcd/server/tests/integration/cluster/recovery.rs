@@ -1,7 +1,7 @@
 //! Snapshots, restarts, and members that cannot start.
 
-use crate::support::{Cluster, Local, copy_dir, until_true};
 use raftwire_consensus::{NodeConfig, Role};
+use raftwire_memberkit::{Cluster, Local, copy_dir, until_true};
 
 fn few_entries(config: &mut NodeConfig) {
     (config.snapshot_entries, config.catch_up_entries) = (40, 10);

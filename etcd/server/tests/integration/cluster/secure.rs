@@ -1,8 +1,8 @@
 //! Clusters whose members use TLS.
 
-use crate::support::{Cluster, Site, http_status, tls_flags, tunnel, wait};
 use raftwire::tls::Tls;
 use raftwire_etcd::messages::{AuthUserAddRequest, AuthUserGrantRoleRequest, UserAddOptions};
+use raftwire_memberkit::{Cluster, Site, http_status, tls_flags, tunnel, wait};
 use raftwire_testkit::authority::Authority;
 
 /// Issues the members' certificates, and starts members that check them.

@@ -2,8 +2,8 @@
 
 #![allow(clippy::disallowed_methods, reason = "the test compares the times of two clients")]
 
-use crate::support::{Cluster, Program, leased_put, tests_with_etcd, until, wait};
 use raftwire_etcd::messages::LeaseGrantRequest;
+use raftwire_memberkit::{Cluster, Program, leased_put, tests_with_etcd, until, wait};
 use std::thread;
 use std::time::{Duration, Instant};
 use tokio::time::timeout;

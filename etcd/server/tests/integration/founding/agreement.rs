@@ -1,9 +1,9 @@
 //! `check` and a start give the same answer.
 
 use super::{command, host, port};
-use crate::support::{Process, Site, until, voter_request};
 use raftwire_bolt::{Batch, Database, Options};
 use raftwire_etcd::messages::MemberIdRequest;
+use raftwire_memberkit::{Process, Site, until, voter_request};
 use raftwire_testkit::process;
 use std::fs::{self, Permissions};
 use std::net::{Ipv6Addr, TcpListener, TcpStream};

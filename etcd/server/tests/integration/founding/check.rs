@@ -1,7 +1,7 @@
 //! `raftwire-etcd check` tells what a start would do, and changes nothing.
 
 use super::{command, hashes, host, serve};
-use crate::support::{Site, run_check};
+use raftwire_memberkit::{Site, run_check};
 use raftwire_testkit::authority::Authority;
 use std::fs::{self, File};
 

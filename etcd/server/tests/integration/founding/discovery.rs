@@ -3,7 +3,7 @@
 use super::{command, host, member_id, port, serve};
 use crate::gateway::errors::add_root;
 use crate::gateway::web::Web;
-use crate::support::{Process, Site, wait};
+use raftwire_memberkit::{Process, Site, wait};
 use raftwire_testkit::authority::Authority;
 use raftwire_testkit::port::ReservedPort;
 use simple_dns::rdata::{RData, SRV};

@@ -1,8 +1,8 @@
 //! Where the files are, how many stay, and whose they are.
 
 use super::{command, hashes, host, serve};
-use crate::support::{Process, Site, until_true, wait};
 use raftwire_bolt::{Batch, Database, Options};
+use raftwire_memberkit::{Process, Site, until_true, wait};
 use std::fs;
 
 /// Starts the member, and asserts that it exits, logs `reason`, and changes no file. Returns the log.

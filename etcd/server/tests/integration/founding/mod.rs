@@ -8,8 +8,8 @@ mod discovery;
 mod files;
 mod warnings;
 
-use crate::support::{Process, Site, our_program, voter_request};
 use raftwire_etcd::program::member_id;
+use raftwire_memberkit::{Process, Site, our_program, voter_request};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -1,9 +1,9 @@
 //! What a member says and publishes at its start.
 
 use super::{command, host, serve};
-use crate::support::{Process, Site, initial_cluster, learner_request, until, until_true};
 use raftwire_etcd::messages::MemberAddResponse;
 use raftwire_etcd::program::member_id;
+use raftwire_memberkit::{Process, Site, initial_cluster, learner_request, until, until_true};
 use serde_json::Value;
 use std::time::{Duration, Instant};
 

@@ -1,9 +1,9 @@
 //! Each response of a stream is one chunk of HTTP/1.1, because some clients parse each chunk by itself.
 
 use super::raw::Raw;
-use crate::support::{Program, Site, soon};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use raftwire::tls::Tls;
+use raftwire_memberkit::{Program, Site, soon};
 use raftwire_testkit::authority::Authority;
 use serde_json::{Value, json};
 

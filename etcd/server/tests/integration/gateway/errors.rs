@@ -3,7 +3,7 @@
 use super::streams::{connect, exchange};
 use super::web::{Web, start};
 use crate::interop::beside_etcd;
-use crate::support::until_true;
+use raftwire_memberkit::until_true;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 

@@ -2,8 +2,8 @@
 
 use super::streams::check_websocket;
 use super::web::{Web, start};
-use crate::support::{ETCD_TIMING, Program, Site};
 use prost_reflect::DescriptorPool;
+use raftwire_memberkit::{ETCD_TIMING, Program, Site};
 use serde_json::{Value, json};
 
 /// A request, its body, the status, and the response without its headers. A number stands for an error with that code.

@@ -3,10 +3,10 @@
 use super::errors::add_root;
 use super::raw::Raw;
 use super::web::{Fields, Web, start};
-use crate::support::{soon, until, until_true};
 use futures_util::{SinkExt, StreamExt};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
+use raftwire_memberkit::{soon, until, until_true};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_tungstenite::WebSocketStream;

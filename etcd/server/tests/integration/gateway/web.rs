@@ -1,6 +1,5 @@
 //! A client of plain HTTP.
 
-use crate::support::{Site, soon};
 use bytes::Bytes;
 use futures_util::stream;
 use http_body_util::{BodyExt, Full, StreamBody};
@@ -8,6 +7,7 @@ use hyper::body::{Frame, Incoming};
 use hyper::client::conn::{http1, http2};
 use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use raftwire_memberkit::{Site, soon};
 use serde_json::Value;
 use std::convert::Infallible;
 use std::io::BufRead;

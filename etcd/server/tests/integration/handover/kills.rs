@@ -4,9 +4,9 @@
 //! but not its timing.
 
 use super::{NAMES, put, revisions};
-use crate::support::faults::seed;
-use crate::support::{Cluster, Program, Site, tests_with_etcd, until_true};
 use fastrand::Rng;
+use raftwire_memberkit::faults::seed;
+use raftwire_memberkit::{Cluster, Program, Site, tests_with_etcd, until_true};
 use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,8 +1,8 @@
 //! Changes of members leave the same members here as in etcd.
 
 use super::{NAMES, put, revisions};
-use crate::support::{Program, Site, learner_request, tests_with_etcd, until};
 use raftwire_etcd::messages::{ClusterMember, MemberUpdateRequest};
+use raftwire_memberkit::{Program, Site, learner_request, tests_with_etcd, until};
 use raftwire_testkit::port::ReservedPort;
 use rustix::process::Signal;
 use tonic::Status;

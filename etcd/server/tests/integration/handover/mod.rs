@@ -13,8 +13,8 @@ mod kills;
 mod members;
 mod moments;
 
-use crate::support::{Site, call, put_request};
 use raftwire_memberkit::client::Client;
+use raftwire_memberkit::{Site, call, put_request};
 use raftwire_mvcc::messages::PutResponse;
 use std::collections::BTreeMap;
 

@@ -1,8 +1,8 @@
 //! Builds the directories that etcd leaves if it is killed at a rare moment.
 
 use super::{NAMES, revisions};
-use crate::support::{Program, Site, until_true};
 use raftwire_etcd::program::{cluster_id, member_id};
+use raftwire_memberkit::{Program, Site, until_true};
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::wal::{self, Metadata, Wal, WalOptions};
 use rustix::process::Signal;

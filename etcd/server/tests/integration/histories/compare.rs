@@ -4,7 +4,6 @@ use super::History;
 use super::member::Member;
 use super::requests::ALARM;
 use super::users::{PASSWORDS, ROOT};
-use crate::support::{until, wait};
 use bytes::Bytes;
 use prost::Message;
 use raftwire::raftpb::SnapshotMetadata;
@@ -12,6 +11,7 @@ use raftwire_bolt::{Database, Options};
 use raftwire_etcd::messages::{
     AlarmAction, AlarmRequest, AlarmType, SnapshotRequest, SnapshotResponse,
 };
+use raftwire_memberkit::{until, wait};
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::snap;
 use std::collections::BTreeMap;

@@ -3,9 +3,9 @@
 use super::History;
 use super::member::{Member, Program, SNAPSHOT_ENTRIES};
 use super::users::ROOT;
-use crate::support::{learner_request, range_request, until, voter_request};
 use prost::Message;
 use raftwire_etcd::messages::{MemberIdRequest, MemberUpdateRequest};
+use raftwire_memberkit::{learner_request, range_request, until, voter_request};
 use raftwire_testkit::port::ReservedPort;
 use rustix::process::Signal;
 use std::fmt::Debug;

@@ -1,8 +1,8 @@
 //! Random puts, deletions and transactions. They use few keys and leases, so that they meet each other.
 
 use super::History;
-use crate::support::txn_request;
 use bytes::Bytes;
+use raftwire_memberkit::txn_request;
 use raftwire_mvcc::TXN_OPS_MAX;
 use raftwire_mvcc::messages::{
     Compare, DeleteRangeRequest, Operand, PutRequest, RangeRequest, Request, RequestOp, TxnRequest,

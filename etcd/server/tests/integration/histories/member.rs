@@ -1,10 +1,10 @@
 //! A member with either program, at which users log in.
 
 use super::users::{PASSWORDS, ROOT};
-use crate::support::{self, Site, View, call_within, until};
 use prost::Message;
 use raftwire_etcd::messages::*;
 use raftwire_memberkit::client::Client;
+use raftwire_memberkit::{Site, View, call_within, until, view_of};
 use rustix::process::Signal;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -66,8 +66,8 @@ impl Member {
         );
         self.site.flags = flags.split(' ').map(str::to_owned).collect();
         self.site.start(match self.program {
-            Program::Etcd => support::Program::Etcd(release),
-            Program::Raftwire => support::Program::Raftwire,
+            Program::Etcd => raftwire_memberkit::Program::Etcd(release),
+            Program::Raftwire => raftwire_memberkit::Program::Raftwire,
         });
         self.clients = RefCell::new([("", self.site.client())].into());
     }
@@ -146,7 +146,7 @@ impl Member {
     }
 }
 
-impl support::Member for Member {
+impl raftwire_memberkit::Member for Member {
     fn peer_address(&self) -> String {
         self.site.peer_address.clone()
     }
@@ -156,7 +156,7 @@ impl support::Member for Member {
     }
 
     fn view(&self) -> Option<View> {
-        self.status().map(View::from)
+        self.status().as_ref().map(view_of)
     }
 
     fn hand_over(&self, target_id: u64) {

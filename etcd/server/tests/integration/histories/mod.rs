@@ -26,13 +26,13 @@ mod member;
 mod requests;
 mod users;
 
-use crate::support::faults::{number, seed};
-use crate::support::{Cluster, initial_cluster, tests_with_etcd, until};
 use events::Event;
 use fastrand::Rng;
 use member::{Member, Program};
 use prost::Message;
 use raftwire_etcd::messages::{HeaderResponse, StatusResponse};
+use raftwire_memberkit::faults::{number, seed};
+use raftwire_memberkit::{Cluster, initial_cluster, tests_with_etcd, until};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Instant;

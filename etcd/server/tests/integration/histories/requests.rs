@@ -3,10 +3,10 @@
 use super::History;
 use super::member::{Program, REQUEST_BYTES_MAX};
 use super::users::ROOT;
-use crate::support::{post_proposal, put_request, txn_request, until};
 use raftwire::raftpb::Entry;
 use raftwire_etcd::messages::*;
 use raftwire_etcd::parts::Operation;
+use raftwire_memberkit::{post_proposal, put_request, txn_request, until};
 use raftwire_mvcc::TXN_OPS_MAX;
 use raftwire_mvcc::messages::Request;
 

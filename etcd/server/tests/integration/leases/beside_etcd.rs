@@ -2,10 +2,10 @@
 
 #![allow(clippy::disallowed_methods, reason = "the test checks a lower bound for a time")]
 
-use crate::support::Program::{Etcd, Raftwire};
-use crate::support::{Cluster, ETCD_TIMING, until_true, wait};
 use futures_util::future::join_all;
 use raftwire_etcd::messages::LeaseLeasesResponse;
+use raftwire_memberkit::Program::{Etcd, Raftwire};
+use raftwire_memberkit::{Cluster, ETCD_TIMING, until_true, wait};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 

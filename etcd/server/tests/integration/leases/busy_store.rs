@@ -1,12 +1,12 @@
 //! A leader whose store is locked for long, as during the deletion of many keys.
 
 use super::{LONG, ask, ask_renewal, ask_time_to_live, propose, renew, serve, start};
-use crate::support::{Cluster, Local, leased_put, until_true, wait};
 use futures_util::{FutureExt, StreamExt, stream};
 use raftwire_etcd::messages::*;
 use raftwire_etcd::parts::Operation;
 use raftwire_memberkit::client::Client;
-use raftwire_memberkit::requests::watch_request;
+use raftwire_memberkit::watch_request;
+use raftwire_memberkit::{Cluster, Local, leased_put, until_true, wait};
 use raftwire_mvcc::Store;
 use raftwire_mvcc::messages::{DeleteRangeRequest, RangeRequest, WatchResponse};
 use std::sync::mpsc::channel;

@@ -2,10 +2,10 @@
 
 use super::frames::{Answer, Connection, PUT, RANGE, WATCH, plain, prefixed};
 use super::{FEW_FILES, all, start_site};
-use crate::support::{Site, put_request, txn_request, until, wait};
 use futures_util::{StreamExt, stream};
 use prost::Message;
 use raftwire_etcd::messages::HealthCheckRequest;
+use raftwire_memberkit::{Site, put_request, txn_request, until, wait};
 use raftwire_mvcc::messages::{RangeRequest, RangeResponse, Request, TxnResponse};
 use std::assert_matches;
 use std::io::{ErrorKind, Read, Write};

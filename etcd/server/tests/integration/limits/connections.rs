@@ -3,12 +3,12 @@
 use super::{FEW_FILES, start_site};
 use crate::gateway::raw::Raw;
 use crate::gateway::web::Web;
-use crate::support::{soon, tls_flags};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::stream::{self, FuturesUnordered, StreamExt};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
+use raftwire_memberkit::{soon, tls_flags};
 use raftwire_testkit::authority::Authority;
 use std::io::Write;
 use std::time::Duration;

@@ -1,11 +1,11 @@
 //! What a leader holds for a follower that does not answer. The tests drive three members by hand.
 
-use crate::support::put_request;
 use prost::Message as _;
 use raftwire::raftpb::{Message, MessageType};
 use raftwire::{ClusterId, MemberId};
 use raftwire_consensus::{Founder, NodeConfig, NodeCore};
 use raftwire_etcd::parts::{Applier, InternalRaftRequest, Operation, RequestHeader};
+use raftwire_memberkit::put_request;
 use raftwire_storage::disk::{Disk, OsDisk};
 use std::path::Path;
 use std::sync::Arc;

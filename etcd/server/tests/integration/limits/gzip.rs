@@ -1,11 +1,11 @@
 //! Clients that compress their messages.
 
 use super::frames::{Connection, PUT, RANGE, WATCH, prefixed};
-use crate::support::{Site, decode_pair, put_request, range_request, watch_request};
 use flate2::Compression;
 use flate2::bufread::GzEncoder;
 use prost::Message;
 use raftwire_etcd::messages::RangeStreamResponse;
+use raftwire_memberkit::{Site, decode_pair, put_request, range_request, watch_request};
 use raftwire_mvcc::messages::{PutResponse, WatchResponse};
 use std::io::Read;
 

@@ -1,9 +1,11 @@
 //! Requests that are larger than the queues and budgets on their way.
 
 use crate::interop::beside_etcd;
-use crate::support::{Cluster, decode_pair, put_request, range_request, txn_request, until, wait};
 use bytes::Bytes;
 use raftwire_memberkit::client::Client;
+use raftwire_memberkit::{
+    Cluster, decode_pair, put_request, range_request, txn_request, until, wait,
+};
 use raftwire_mvcc::messages::{PutRequest, RangeRequest, Request, Response, TxnResponse};
 use tonic::Code;
 

@@ -13,7 +13,7 @@ mod pauses;
 mod probes;
 mod snapshot_cost;
 mod stop;
-use crate::support::{Site, range_request};
+use raftwire_memberkit::{Site, range_request};
 use raftwire_mvcc::messages::RangeRequest;
 
 /// A wrapper that leaves a member 10 places for clients.

@@ -5,13 +5,13 @@
 
 use super::frames::{PUT, RANGE, prefixed};
 use crate::gateway::web::{Web, start};
-use crate::support::{ETCD_TIMING, put_request, range_request, wait};
 use bytes::BufMut;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use prost::Message;
 use raftwire_etcd::messages::{AlarmRequest, AlarmResponse};
 use raftwire_memberkit::client::Client;
+use raftwire_memberkit::{ETCD_TIMING, put_request, range_request, wait};
 use std::io::{BufReader, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -5,9 +5,9 @@
 use super::all;
 use super::frames::{Answer, Connection, RANGE, plain};
 use crate::gateway::raw::Raw;
-use crate::support::{Cluster, Local, listen};
 use raftwire_etcd::messages::RangeStreamResponse;
 use raftwire_memberkit::client::Client;
+use raftwire_memberkit::{Cluster, Local, listen};
 use raftwire_mvcc::messages::{RangeRequest, SortOrder};
 use std::time::Duration;
 use tokio::task::{spawn_blocking, yield_now};

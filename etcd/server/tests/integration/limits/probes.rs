@@ -3,7 +3,7 @@
 use super::frames::Connection;
 use super::{FEW_FILES, start_site};
 use crate::gateway::raw::Raw;
-use crate::support::soon;
+use raftwire_memberkit::soon;
 use raftwire_testkit::port::ReservedPort;
 
 #[test]

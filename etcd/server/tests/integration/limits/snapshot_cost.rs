@@ -2,9 +2,9 @@
 
 #![allow(clippy::disallowed_methods, reason = "a measurement needs the clock")]
 
-use crate::support::load::StopOnDrop;
-use crate::support::{Cluster, Program, Site, call, learner_request, put_request, until_true};
 use raftwire_etcd::messages::{MemberIdRequest, MembersResponse};
+use raftwire_memberkit::load::StopOnDrop;
+use raftwire_memberkit::{Cluster, Program, Site, call, learner_request, put_request, until_true};
 use raftwire_mvcc::messages::PutResponse;
 use raftwire_testkit::process::folder_in;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

@@ -3,7 +3,7 @@
 use super::frames::{Connection, PUT, RANGE, WATCH, plain};
 use super::start_site;
 use crate::gateway::raw::Raw;
-use crate::support::{Site, put_request, range_request, soon, until, watch_request};
+use raftwire_memberkit::{Site, put_request, range_request, soon, until, watch_request};
 use raftwire_mvcc::messages::{PutResponse, RangeResponse, WatchResponse};
 use rustix::process::Signal;
 use std::net::TcpStream;

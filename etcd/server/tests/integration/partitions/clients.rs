@@ -1,9 +1,9 @@
 //! Clients that write keys and renew leases until they are stopped.
 
-use crate::support::{Site, until, wait};
 use futures_util::{StreamExt, stream};
 use raftwire_etcd::messages::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use raftwire_memberkit::client::Client;
+use raftwire_memberkit::{Site, until, wait};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::task::JoinSet;

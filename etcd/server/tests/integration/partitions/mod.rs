@@ -8,12 +8,12 @@
 mod clients;
 mod network;
 
-use crate::support::Program::{self, Etcd, Raftwire};
-use crate::support::{Cluster, ETCD_TIMING, until, wait};
 use clients::Clients;
 use futures_util::{StreamExt, stream};
 use network::{Network, in_private_network};
 use raftwire_etcd::messages::*;
+use raftwire_memberkit::Program::{self, Etcd, Raftwire};
+use raftwire_memberkit::{Cluster, ETCD_TIMING, until, wait};
 use std::collections::BTreeMap;
 use std::env;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Network namespaces for the members, and a switch between them that delays and drops packets.
 
-use crate::support::Site;
+use raftwire_memberkit::Site;
 use raftwire_relay::namespace::{Namespace, destination};
 use raftwire_testkit::process;
 use std::collections::HashSet;

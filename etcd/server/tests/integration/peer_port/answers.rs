@@ -3,12 +3,12 @@
 use super::cases::{self, Case, DIFFERENCES, Ids};
 use super::http::{Request, Response, connect, request};
 use super::{add_learner, start};
-use crate::support::Program::{Etcd, Raftwire};
-use crate::support::{Cluster, Site, leased_put, until, until_true, wait};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use prost::Message as _;
 use raftwire_etcd::messages::*;
+use raftwire_memberkit::Program::{Etcd, Raftwire};
+use raftwire_memberkit::{Cluster, Site, leased_put, until, until_true, wait};
 use serde_json::Value;
 use tokio::sync::Semaphore;
 

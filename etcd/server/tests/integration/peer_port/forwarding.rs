@@ -2,13 +2,13 @@
 
 use super::http::{connect, request};
 use super::{add_learner, start};
-use crate::support::Program::{Etcd, Raftwire};
-use crate::support::{Site, leased_put, post_proposal, put_request, until, until_true, wait};
 use futures_util::future::join_all;
 use prost::Message as _;
 use raftwire::raftpb::Entry;
 use raftwire_etcd::messages::*;
 use raftwire_etcd::parts::{InternalRaftRequest, Operation, RequestHeader};
+use raftwire_memberkit::Program::{Etcd, Raftwire};
+use raftwire_memberkit::{Site, leased_put, post_proposal, put_request, until, until_true, wait};
 
 const TTL: i64 = 9000;
 

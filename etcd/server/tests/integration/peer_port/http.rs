@@ -1,10 +1,10 @@
 //! A client of the peer port.
 
-use crate::support::{Site, wait};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
+use raftwire_memberkit::{Site, wait};
 use std::collections::BTreeMap;
 use tokio::net::TcpStream;
 

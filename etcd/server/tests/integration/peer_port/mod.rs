@@ -14,7 +14,7 @@ mod cases;
 mod forwarding;
 mod http;
 
-use crate::support::{Cluster, Program, learner_request};
+use raftwire_memberkit::{Cluster, Program, learner_request};
 
 /// Founds a cluster that accepts new members at once, and waits until member 1 leads.
 fn start(programs: [Program; 2]) -> Cluster {

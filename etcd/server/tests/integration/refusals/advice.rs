@@ -1,8 +1,8 @@
 //! The last words of a member say what to do, and that does no harm.
 
 use super::{member, refused};
-use crate::support::{Cluster, Process, until, until_true};
 use raftwire_etcd::messages::{ClusterMember, MemberIdRequest};
+use raftwire_memberkit::{Cluster, Process, until, until_true};
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::Path;

@@ -1,11 +1,11 @@
 //! The member refuses a data directory that needs more of etcd, and changes no byte of it.
 
 use super::{UNKNOWN, member, refused};
-use crate::support::{Process, check_dir};
 use raftwire::raftpb::{
     ConfState, Entry, HardState, Message, RaftMessage, Snapshot, SnapshotMetadata,
 };
 use raftwire_bolt::{Batch, Database};
+use raftwire_memberkit::{Process, check_dir};
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::snap;
 use raftwire_storage::wal::{

@@ -1,11 +1,11 @@
 //! A member ends at an entry or a snapshot that it cannot honour.
 
 use super::UNKNOWN;
-use crate::support::{Cluster, Keys, Local, wait};
 use bytes::BytesMut;
 use raftwire_consensus::Node;
 use raftwire_consensus::{MemberChange, NodeConfig, NodeError, ProposeError};
 use raftwire_etcd::parts::Applier;
+use raftwire_memberkit::{Cluster, Keys, Local, wait};
 use std::io::ErrorKind;
 use std::time::Duration;
 

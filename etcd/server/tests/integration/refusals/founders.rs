@@ -1,7 +1,7 @@
 //! A founder that has lost its directory does not start again, also just after the founding.
 
-use crate::support::{Program, Site, until, until_true};
 use raftwire::raftpb::HardState;
+use raftwire_memberkit::{Program, Site, until, until_true};
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::wal::{Wal, WalOptions};
 use rustix::process::Signal;

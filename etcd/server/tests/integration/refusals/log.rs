@@ -1,6 +1,6 @@
 //! A member whose log has lost durable records does not start, and `check` says the same.
 
-use crate::support::{Program, Site, check_dir, until, voter_request};
+use raftwire_memberkit::{Program, Site, check_dir, until, voter_request};
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::wal::{RecordKind, WITNESS_NAME, WalReader};
 use rustix::process::Signal;

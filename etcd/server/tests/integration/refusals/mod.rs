@@ -11,7 +11,7 @@ mod protection;
 mod settings;
 mod transactions;
 
-use crate::support::{FREE_PORTS, Process, our_program};
+use raftwire_memberkit::{FREE_PORTS, Process, our_program};
 use std::path::Path;
 use std::process::Command;
 

@@ -1,8 +1,8 @@
 //! A flag that asks for protection takes effect, or stops the start.
 
 use super::{member, refused};
-use crate::support::{Process, http_status, tunnel, wait};
 use raftwire::tls::{Tls, TlsConfig};
+use raftwire_memberkit::{Process, http_status, tunnel, wait};
 use raftwire_testkit::authority::Authority;
 use std::fs::File;
 use std::io::Read;

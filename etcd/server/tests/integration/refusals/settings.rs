@@ -1,9 +1,9 @@
 //! Each flag and variable is honoured, stops the start, or gets one warning.
 
 use super::{member, refused};
-use crate::support::{Process, decode_pair, until_true, wait};
 use futures_util::future::join_all;
 use raftwire_memberkit::client::Client;
+use raftwire_memberkit::{Process, decode_pair, until_true, wait};
 use std::path::PathBuf;
 
 #[test]

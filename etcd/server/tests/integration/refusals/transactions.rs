@@ -1,11 +1,11 @@
 //! A request with too many parts is refused before it takes memory.
 
 use super::member;
-use crate::support::{Process, memory_bytes, wait};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use prost::Message;
 use raftwire_memberkit::client::Client;
+use raftwire_memberkit::{Process, memory_bytes, wait};
 use tonic::Status;
 
 const TXN: &str = "KV/Txn";

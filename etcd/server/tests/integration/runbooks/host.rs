@@ -1,6 +1,6 @@
 //! A host with a file of settings, a shell, and a stand-in for systemd.
 
-use crate::support::until;
+use raftwire_memberkit::until;
 use raftwire_testkit::port::ReservedPort;
 use raftwire_testkit::process;
 use rustix::process::{Pid, Signal, kill_process};

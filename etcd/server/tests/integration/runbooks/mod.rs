@@ -4,8 +4,8 @@
 
 mod host;
 
-use crate::support::{until, until_true};
 use host::Host;
+use raftwire_memberkit::{until, until_true};
 use raftwire_testkit::authority::Authority;
 use raftwire_testkit::process;
 use rustix::process::Signal;

@@ -5,9 +5,9 @@ use super::steps::{
     ending, found, has, join, put, refusal, replace_dir, restore, site, start_alone,
 };
 use super::table::{Cell, Flags, Left, Origin, Others, Reaction};
-use crate::support::Program::Raftwire;
-use crate::support::{Site, copy_dir, initial_cluster, lead, learner_request, until_true};
 use raftwire_etcd::messages::{MemberAddResponse, MemberIdRequest};
+use raftwire_memberkit::Program::Raftwire;
+use raftwire_memberkit::{Site, copy_dir, initial_cluster, lead, learner_request, until_true};
 use rustix::process::Signal;
 use std::fs;
 

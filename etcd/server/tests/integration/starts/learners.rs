@@ -2,10 +2,10 @@
 
 use super::ETCD;
 use super::steps::{found, has, last_words, put, site, start_alone, try_has};
-use crate::support::Program::Raftwire;
-use crate::support::{Site, http_send, learner_request, post_proposal, until};
 use raftwire::MemberId;
 use raftwire::raftpb::{ConfChange, ConfChangeType, Dialect, Entry, EntryType, Wire};
+use raftwire_memberkit::Program::Raftwire;
+use raftwire_memberkit::{Site, http_send, learner_request, post_proposal, until};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::fs;

@@ -21,7 +21,7 @@ mod scene;
 mod steps;
 mod table;
 
-use crate::support::Program::{self, Etcd, Raftwire};
+use raftwire_memberkit::Program::{self, Etcd, Raftwire};
 use scene::Scene;
 use std::sync::Mutex;
 use std::{env, panic, thread};

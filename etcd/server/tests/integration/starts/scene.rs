@@ -2,7 +2,7 @@
 
 use super::steps::{self, found, has, join, put, site, try_has, try_put};
 use super::table::{Cell, Flags, Left, Origin, Others, Reaction};
-use crate::support::{Program, Site, copy_dir, initial_cluster, lead, until};
+use raftwire_memberkit::{Program, Site, copy_dir, initial_cluster, lead, until};
 use rustix::process::Signal;
 use std::fs;
 use std::path::PathBuf;

@@ -1,12 +1,12 @@
 //! What operators and clients do with members.
 
-use crate::support::{
-    Program, Site, call_within, initial_cluster, put_request, until, until_true, voter_request,
-    wait,
-};
 use raftwire::MemberId;
 use raftwire::raftpb::{ConfState, HardState, Snapshot, SnapshotMetadata};
 use raftwire_bolt::{Batch, Database};
+use raftwire_memberkit::{
+    Program, Site, call_within, initial_cluster, put_request, until, until_true, voter_request,
+    wait,
+};
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::snap;
 use raftwire_storage::wal::{self, SnapshotRecord, Wal, WalOptions};

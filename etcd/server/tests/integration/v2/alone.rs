@@ -3,11 +3,13 @@
 use super::{FORM, JSON, ask, basic, dump, index, insist, must, restart};
 use crate::gateway::errors::add_root;
 use crate::gateway::web::Web;
-use crate::support::Program::Raftwire;
-use crate::support::{Cluster, Site, check_dir, http_status, soon, tls_flags, until, until_true};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use raftwire::tls::Tls;
+use raftwire_memberkit::Program::Raftwire;
+use raftwire_memberkit::{
+    Cluster, Site, check_dir, http_status, soon, tls_flags, until, until_true,
+};
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::snap;
 use raftwire_testkit::authority::Authority;

@@ -2,10 +2,10 @@
 
 use super::{FORM, JSON, basic, dump, index, restart, timeless};
 use crate::gateway::web::{Fields, Lines, Web};
-use crate::support::faults::number;
-use crate::support::{Program, Site, copy_dir, tests_with_etcd};
 use fastrand::Rng;
 use hyper::Response;
+use raftwire_memberkit::faults::number;
+use raftwire_memberkit::{Program, Site, copy_dir, tests_with_etcd};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::fs;

@@ -1,6 +1,6 @@
 //! Compares the CPU time of a put with that of etcd 3.5. `.ci/run cost` runs these tests.
 
-use crate::support::{Cluster, ETCD_TIMING, Program, Site};
+use raftwire_memberkit::{Cluster, ETCD_TIMING, Program, Site};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::{env, fs, thread};

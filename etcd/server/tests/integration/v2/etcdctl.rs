@@ -1,7 +1,7 @@
 //! etcdctl 3.4 prints the same for etcd and for raftwire.
 
 use super::{index, must};
-use crate::support::{Program, Site, peer_program, until_true};
+use raftwire_memberkit::{Program, Site, peer_program, until_true};
 use raftwire_testkit::process;
 use rustix::process::Signal;
 use std::fs;

@@ -2,8 +2,8 @@
 
 use super::{JSON, dump, index, insist, restart, timeless};
 use crate::gateway::web::Web;
-use crate::support::Program::{Etcd, Raftwire};
-use crate::support::{Cluster, Site, learner_request, tests_with_etcd, until_true};
+use raftwire_memberkit::Program::{Etcd, Raftwire};
+use raftwire_memberkit::{Cluster, Site, learner_request, tests_with_etcd, until_true};
 use raftwire_testkit::port::ReservedPort;
 use rustix::process::Signal;
 use serde_json::Value;

@@ -17,9 +17,9 @@ mod etcdctl;
 mod mixed;
 
 use crate::gateway::web::Web;
-use crate::support::{Program, Site, until};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use hyper::Response;
+use raftwire_memberkit::{Program, Site, until};
 use raftwire_storage::disk::OsDisk;
 use raftwire_storage::snap;
 use rustix::process::Signal;

@@ -1,7 +1,7 @@
 //! Random faults of a cluster: members are killed, paused and isolated, and come back.
 
-use super::cluster::Cluster;
-use super::load::Running;
+use crate::cluster::Cluster;
+use crate::load::Running;
 use fastrand::Rng;
 use rustix::process::Signal;
 use std::thread;
@@ -14,7 +14,7 @@ const ANSWERS_MIN: u64 = 1000;
 
 /// The kinds of faults.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kinds {
+pub enum Kinds {
     Kills,
     /// Kills, pauses, and delayed or cut links.
     All,
@@ -22,17 +22,17 @@ pub(crate) enum Kinds {
 
 /// The number of faults.
 #[derive(Debug, Default)]
-pub(crate) struct FaultCounts {
-    pub(crate) kills: u32,
-    pub(crate) pauses: u32,
-    pub(crate) cuts: u32,
+pub struct FaultCounts {
+    pub kills: u32,
+    pub pauses: u32,
+    pub cuts: u32,
 }
 
 /// Causes random faults, and kills at least `kills` members.
 ///
-/// The faults continue until the cluster has answered [`ANSWERS_MIN`] requests. All members are
+/// The faults continue until the cluster has answered `ANSWERS_MIN` requests. All members are
 /// running when this function returns.
-pub(crate) fn cause_faults(
+pub fn cause_faults(
     cluster: &Cluster,
     load: &Running<'_>,
     kinds: Kinds,
@@ -132,23 +132,23 @@ impl Faults<'_> {
 }
 
 /// Returns `RAFTWIRE_SEED` or a random seed, and prints it.
-pub(crate) fn seed() -> u64 {
+pub fn seed() -> u64 {
     let seed = number("RAFTWIRE_SEED").unwrap_or_else(|| fastrand::u64(..1 << 32));
     eprintln!("RAFTWIRE_SEED={seed}");
     seed
 }
 
 /// Returns how many members to kill: `RAFTWIRE_KILLS`, or the default.
-pub(crate) fn kills(default: u32) -> u32 {
+pub fn kills(default: u32) -> u32 {
     number("RAFTWIRE_KILLS").map_or(default, |kills| kills.try_into().unwrap())
 }
 
 /// Returns the number of members: `RAFTWIRE_MEMBERS`, or the default.
-pub(crate) fn members(default: usize) -> usize {
+pub fn members(default: usize) -> usize {
     number("RAFTWIRE_MEMBERS").map_or(default, |members| members.try_into().unwrap())
 }
 
-pub(crate) fn number(variable: &str) -> Option<u64> {
+pub fn number(variable: &str) -> Option<u64> {
     let text = std::env::var(variable).ok()?;
     Some(text.parse().unwrap_or_else(|_| panic!("{variable} is not a number")))
 }

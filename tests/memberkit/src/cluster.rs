@@ -1,11 +1,12 @@
 //! The members of a cluster, their links and their leader.
 
-use super::links::Links;
-use super::{Site, until};
+use crate::links::Links;
+use crate::{Site, until};
+use raftwire_launcher::leader::{self, View};
 use std::ops::{Index, IndexMut};
 
 /// What a cluster needs of each kind of member.
-pub(crate) trait Member {
+pub trait Member {
     /// Returns the address at which the member listens for its peers.
     fn peer_address(&self) -> String;
     fn is_running(&self) -> bool;
@@ -15,36 +16,28 @@ pub(crate) trait Member {
     fn hand_over(&self, to: u64);
 }
 
-#[derive(Clone, Copy)]
-pub(crate) struct View {
-    pub(crate) id: u64,
-    pub(crate) term: u64,
-    /// The id of the leader, or 0.
-    pub(crate) leader: u64,
-}
-
 /// Members with the numbers 1, 2, and so on. `cluster[1]` is the first one.
-pub(crate) struct Cluster<M = Site> {
-    pub(crate) members: Vec<M>,
+pub struct Cluster<M = Site> {
+    pub members: Vec<M>,
     links: Option<Links>,
 }
 
 impl<M: Member> Cluster<M> {
-    pub(crate) fn of(members: impl IntoIterator<Item = M>) -> Self {
+    pub fn of(members: impl IntoIterator<Item = M>) -> Self {
         Self { members: members.into_iter().collect(), links: None }
     }
 
     /// Puts a relay in front of each member, so that the test can cut the links.
-    pub(super) fn behind_links(self) -> Self {
+    pub(crate) fn behind_links(self) -> Self {
         Self { links: Some(Links::new()), ..self }
     }
 
-    pub(crate) fn links(&self) -> &Links {
+    pub fn links(&self) -> &Links {
         self.links.as_ref().expect("the cluster has links")
     }
 
     /// Returns the URL at which peers reach a member.
-    pub(crate) fn url(&self, number: u64) -> String {
+    pub fn url(&self, number: u64) -> String {
         let address = self[number].peer_address();
         match self.links {
             Some(_) => self.links().url(number, address.parse().unwrap()),
@@ -53,41 +46,41 @@ impl<M: Member> Cluster<M> {
     }
 
     /// Returns the numbers of the running members.
-    pub(crate) fn running(&self) -> Vec<u64> {
+    pub fn running(&self) -> Vec<u64> {
         (1..=self.members.len() as u64).filter(|number| self[*number].is_running()).collect()
     }
 
-    pub(crate) fn others(&self, number: u64) -> Vec<u64> {
+    pub fn others(&self, number: u64) -> Vec<u64> {
         self.running().into_iter().filter(|other| *other != number).collect()
     }
 
     /// Waits until one member leads and all running members follow it.
     #[track_caller]
-    pub(crate) fn leader(&self) -> u64 {
+    pub fn leader(&self) -> u64 {
         self.leader_of(&self.running())
     }
 
     /// Waits until one of these members leads and the others follow it.
     #[track_caller]
-    pub(crate) fn leader_of(&self, numbers: &[u64]) -> u64 {
+    pub fn leader_of(&self, numbers: &[u64]) -> u64 {
         let members: Vec<_> = numbers.iter().map(|number| &self[*number]).collect();
         numbers[until(&format!("members {numbers:?} agree on a leader"), || agreed(&members)).0]
     }
 
     /// Returns a running member that does not lead.
     #[track_caller]
-    pub(crate) fn follower(&self) -> u64 {
+    pub fn follower(&self) -> u64 {
         self.others(self.leader())[0]
     }
 
     /// Makes a member the leader, and waits until all running members know it. Returns its term.
     #[track_caller]
-    pub(crate) fn lead(&self, number: u64) -> u64 {
+    pub fn lead(&self, number: u64) -> u64 {
         lead(&self.members, &self[number])
     }
 
     /// Runs `ask` while a member leads. Repeats it if a busy machine has caused an election meanwhile.
-    pub(crate) fn while_leading<T>(&self, number: u64, mut ask: impl FnMut() -> T) -> T {
+    pub fn while_leading<T>(&self, number: u64, mut ask: impl FnMut() -> T) -> T {
         until("a term without an election", || {
             let (term, answer) = (self.lead(number), ask());
             (self.lead(number) == term).then_some(answer)
@@ -111,7 +104,7 @@ impl<M> IndexMut<u64> for Cluster<M> {
 
 /// Does what [`Cluster::lead`] does, for members without a cluster.
 #[track_caller]
-pub(crate) fn lead<'a, M: Member>(members: impl IntoIterator<Item = &'a M>, next: &'a M) -> u64 {
+pub fn lead<'a, M: Member>(members: impl IntoIterator<Item = &'a M>, next: &'a M) -> u64 {
     let running: Vec<_> = members.into_iter().filter(|member| member.is_running()).collect();
     let id = until("the next leader answers", || next.view()).id;
     until("the leader moves", || {
@@ -126,7 +119,5 @@ pub(crate) fn lead<'a, M: Member>(members: impl IntoIterator<Item = &'a M>, next
 /// Returns the position and the view of the leader, if all these members follow it in its term.
 fn agreed<M: Member>(members: &[&M]) -> Option<(usize, View)> {
     let views: Vec<View> = members.iter().map(|member| member.view()).collect::<Option<_>>()?;
-    let at = views.iter().position(|view| view.leader == view.id)?;
-    let follows = |view: &View| (view.leader, view.term) == (views[at].id, views[at].term);
-    views.iter().all(follows).then_some((at, views[at]))
+    leader::agreed(&views).ok().map(|at| (at, views[at]))
 }

@@ -8,7 +8,7 @@
 //! | `register-N`, N odd | put, delete, get | many clients write |
 //! | `once-CLIENT-N` | one put | must never be lost |
 
-use super::{Cluster, call_within, decode_pair, put_request, range_request, until_true};
+use crate::{Cluster, call_within, decode_pair, put_request, range_request, until_true};
 use fastrand::Rng;
 use prost::Message;
 use raftwire_mvcc::KeyValue;
@@ -31,33 +31,33 @@ const LARGE_VALUE_BYTES: usize = 40 << 10;
 
 /// The settings of the load.
 #[derive(Clone, Copy)]
-pub(crate) struct Load {
-    pub(crate) clients: u32,
-    pub(crate) registers: u32,
-    pub(crate) seed: u64,
+pub struct Load {
+    pub clients: u32,
+    pub registers: u32,
+    pub seed: u64,
 }
 
 /// A request of a client, with its answer.
 #[derive(Clone, Debug)]
-pub(crate) struct Request {
-    pub(crate) client: u32,
-    pub(crate) key: Key,
-    pub(crate) answer: Answer,
-    pub(crate) member: u64,
+pub struct Request {
+    pub client: u32,
+    pub key: Key,
+    pub answer: Answer,
+    pub member: u64,
     /// Nanoseconds since the load began.
-    pub(crate) called: u64,
-    pub(crate) returned: u64,
+    pub called: u64,
+    pub returned: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Key {
+pub enum Key {
     Register(u32),
     /// The number of the client, and of its key.
     Once(u32, u32),
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum Answer {
+pub enum Answer {
     /// Put the value with this number.
     Put(u64, Write),
     Delete(Write),
@@ -66,7 +66,7 @@ pub(crate) enum Answer {
 
 /// The result of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Write {
+pub enum Write {
     /// The write is committed. A deletion has version 0. If it deleted nothing, its revision is 0 too.
     Applied {
         revision: i64,
@@ -79,14 +79,14 @@ pub(crate) enum Write {
 
 /// The value that a read returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Found {
-    pub(crate) value: u64,
-    pub(crate) version: i64,
-    pub(crate) revision: i64,
+pub struct Found {
+    pub value: u64,
+    pub version: i64,
+    pub revision: i64,
 }
 
 impl Key {
-    pub(crate) fn text(self) -> String {
+    pub fn text(self) -> String {
         match self {
             Self::Register(number) => format!("register-{number}"),
             Self::Once(client, number) => format!("once-{client}-{number}"),
@@ -95,7 +95,7 @@ impl Key {
 }
 
 /// The running clients.
-pub(crate) struct Running<'a> {
+pub struct Running<'a> {
     load: Load,
     cluster: &'a Cluster,
     begin: Instant,
@@ -106,7 +106,7 @@ pub(crate) struct Running<'a> {
 }
 
 impl<'a> Running<'a> {
-    pub(crate) fn new(cluster: &'a Cluster, load: Load) -> Self {
+    pub fn new(cluster: &'a Cluster, load: Load) -> Self {
         Self {
             load,
             cluster,
@@ -118,7 +118,7 @@ impl<'a> Running<'a> {
     }
 
     /// Runs the clients while `during` runs, and returns their requests.
-    pub(crate) fn run(self, during: impl FnOnce(&Self)) -> Vec<Request> {
+    pub fn run(self, during: impl FnOnce(&Self)) -> Vec<Request> {
         thread::scope(|scope| {
             let running = &self;
             let client = |number| scope.spawn(move || Client::new(running, number).run());
@@ -135,13 +135,13 @@ impl<'a> Running<'a> {
     }
 
     /// Returns the number of answered requests.
-    pub(crate) fn answered(&self) -> u64 {
+    pub fn answered(&self) -> u64 {
         self.answered.load(Ordering::Relaxed)
     }
 
     /// Waits until `count` more requests are answered.
     #[track_caller]
-    pub(crate) fn await_answers(&self, count: u64) {
+    pub fn await_answers(&self, count: u64) {
         let before = self.answered();
         until_true("clients get answers", || self.answered() >= before + count);
     }
@@ -153,7 +153,7 @@ impl<'a> Running<'a> {
 }
 
 /// Sets a flag when it is dropped, so that clients also stop after a panic.
-pub(crate) struct StopOnDrop<'a>(pub(crate) &'a AtomicBool);
+pub struct StopOnDrop<'a>(pub &'a AtomicBool);
 
 impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
@@ -287,7 +287,7 @@ impl<A> Exchange<A> {
     }
 }
 
-pub(crate) fn found(pair: &KeyValue) -> Found {
+pub fn found(pair: &KeyValue) -> Found {
     let text = str::from_utf8(&pair.value).unwrap();
     let (value, padding) = text.split_once(' ').unwrap();
     assert!(padding.bytes().all(|byte| byte == b'x'), "invalid value: {text}");

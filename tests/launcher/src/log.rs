@@ -1,8 +1,13 @@
-//! Quotes the log of a member, and other texts that another program has written.
+//! Reads the log of a member. Quotes that log, and other texts that another program has written.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+
+/// The message that raftwire logs when clients can connect. The member needs a quorum for that.
+pub const SERVING: &str = "serving client traffic";
 
 /// An error quotes so many lines from so many bytes at the end of a log.
 const LOG_LINES: usize = 5;
@@ -11,16 +16,23 @@ const LOG_BYTES: u64 = 64 << 10;
 const QUOTED_CHARS_MAX: usize = 400;
 
 /// Returns the file for the standard error of a member.
-pub(crate) fn path(folder: &Path, number: u64) -> PathBuf {
+pub fn path(folder: &Path, number: u64) -> PathBuf {
     folder.join(format!("member-{number}.log"))
 }
 
-pub(crate) fn append_to(path: &Path) -> io::Result<File> {
+pub fn append_to(path: &Path) -> io::Result<File> {
     File::options().create(true).append(true).open(path)
 }
 
+/// Returns the address in the first line that has this message.
+pub fn address_of(message: &str, log: &str) -> Option<String> {
+    let lines = log.lines().filter(|line| line.contains(message));
+    let line = lines.flat_map(serde_json::from_str::<Value>).find(|line| line["msg"] == message)?;
+    Some(line["address"].as_str()?.to_owned())
+}
+
 /// Returns the last lines of a log, each indented on a new line. An empty log has none.
-pub(crate) fn tail(path: &Path) -> String {
+pub fn tail(path: &Path) -> String {
     let mut log = Vec::new();
     let _ = File::open(path).and_then(|mut file| {
         file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(LOG_BYTES)))?;
@@ -36,7 +48,7 @@ pub(crate) fn tail(path: &Path) -> String {
 }
 
 /// Escapes control characters, so that a text cannot steer the terminal. Shortens a long text.
-pub(crate) fn printable(text: &str) -> String {
+pub fn printable(text: &str) -> String {
     let mut printable = String::new();
     for (count, char) in text.chars().enumerate() {
         match char {
@@ -49,6 +61,6 @@ pub(crate) fn printable(text: &str) -> String {
 }
 
 /// Returns a path for a message.
-pub(crate) fn quoted(path: &Path) -> String {
+pub fn quoted(path: &Path) -> String {
     printable(&path.to_string_lossy())
 }

@@ -9,26 +9,26 @@
 //! 5. Reads return the version and the revision that the put returned.
 //! 6. The registers are linearizable.
 
-use super::cluster::Cluster;
-use super::load::{Answer, Found, Key, Request, Write, found};
+use crate::cluster::Cluster;
+use crate::load::{Answer, Found, Key, Request, Write, found};
 use raftwire_testkit::history::{Action, Operation};
 use raftwire_testkit::linearize;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// The number of checked requests. Tests assert that there were enough.
 #[derive(Debug, Default)]
-pub(crate) struct CheckCounts {
-    pub(crate) operations: usize,
-    pub(crate) acknowledged: usize,
-    pub(crate) unknown: usize,
-    pub(crate) dropped: usize,
-    pub(crate) written_once: usize,
+pub struct CheckCounts {
+    pub operations: usize,
+    pub acknowledged: usize,
+    pub unknown: usize,
+    pub dropped: usize,
+    pub written_once: usize,
     /// Writes with unknown outcome that took effect.
-    pub(crate) late: usize,
+    pub late: usize,
 }
 
 /// Runs all checks. All members must run, and no client may write.
-pub(crate) fn check_requests(cluster: &Cluster, mut requests: Vec<Request>) -> CheckCounts {
+pub fn check_requests(cluster: &Cluster, mut requests: Vec<Request>) -> CheckCounts {
     cluster.leader();
     let registers = last_state(cluster, &mut requests);
     cluster.assert_equal();

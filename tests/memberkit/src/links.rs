@@ -17,10 +17,10 @@ use std::net::SocketAddr;
 use std::sync::Mutex;
 
 /// The sender and the receiver.
-pub(crate) type Link = (u64, u64);
+pub type Link = (u64, u64);
 
 /// The relays in front of all members. Dropping this value closes them.
-pub(crate) struct Links {
+pub struct Links {
     relays: Relays,
     state: Mutex<State>,
 }
@@ -42,32 +42,32 @@ impl Links {
     }
 
     /// Returns the URL of a member's relay. Creates the relay on the first call. The member listens at `real`.
-    pub(crate) fn url(&self, member: u64, real: SocketAddr) -> String {
+    pub fn url(&self, member: u64, real: SocketAddr) -> String {
         let start = || self.relays.in_front_of(real).unwrap();
         format!("http://{}", self.change(|it| *it.addresses.entry(member).or_insert_with(start)))
     }
 
     /// Closes the relay of a member, as if the member had moved. The next call of `url` starts a new relay.
-    pub(crate) fn move_member(&self, member: u64) {
+    pub fn move_member(&self, member: u64) {
         let address = self.change(|it| it.addresses.remove(&member));
         self.relays.close(address.expect("the member has a relay"));
     }
 
     /// Sets the number of the member with this id.
-    pub(crate) fn name(&self, id: u64, number: u64) {
+    pub fn name(&self, id: u64, number: u64) {
         self.change(|it| it.numbers.insert(id, number));
     }
 
-    pub(crate) fn cut(&self, link: Link) {
+    pub fn cut(&self, link: Link) {
         self.change(|it| it.cut.insert(link));
     }
 
-    pub(crate) fn hold(&self, link: Link) {
+    pub fn hold(&self, link: Link) {
         self.change(|it| it.held.insert(link));
     }
 
     /// Cuts all links between a member and the others.
-    pub(crate) fn isolate(&self, member: u64, others: impl IntoIterator<Item = u64>) {
+    pub fn isolate(&self, member: u64, others: impl IntoIterator<Item = u64>) {
         for other in others.into_iter().filter(|other| *other != member) {
             self.cut((member, other));
             self.cut((other, member));
@@ -75,7 +75,7 @@ impl Links {
     }
 
     /// Heals all links.
-    pub(crate) fn heal(&self) {
+    pub fn heal(&self) {
         self.change(|it| (it.held, it.cut) = Default::default());
     }
 

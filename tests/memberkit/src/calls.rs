@@ -1,13 +1,13 @@
 //! Single requests of gRPC and HTTP, and the thread of all clients.
 
-use super::DEADLINE;
+use crate::DEADLINE;
+use crate::client::Client;
 use bytes::Bytes;
 use prost::Message;
 use raftwire::MemberId;
 use raftwire::raftpb::{self, Dialect, Entry, MessageType, Wire};
 use raftwire::tls::Tls;
 use raftwire::transport::{Dial, Driver, SocketOptions, TcpDial};
-use raftwire_memberkit::client::Client;
 use raftwire_mvcc::messages::ResponseHeader;
 use std::io::{Read, Write};
 use std::sync::LazyLock;
@@ -23,24 +23,24 @@ const ANSWER: Duration = Duration::from_secs(20);
 static CLIENTS: LazyLock<Driver> = LazyLock::new(|| Driver::start().unwrap());
 
 /// Runs a client.
-pub(crate) fn wait<T>(client: impl Future<Output = T>) -> T {
+pub fn wait<T>(client: impl Future<Output = T>) -> T {
     CLIENTS.handle().block_on(client)
 }
 
 /// Waits for something that a member owes.
 #[track_caller]
-pub(crate) fn soon<T>(future: impl Future<Output = T>) -> T {
+pub fn soon<T>(future: impl Future<Output = T>) -> T {
     wait(async { timeout(DEADLINE, future).await }).unwrap()
 }
 
 /// Returns a client with a connection of its own. Async code may call this too.
-pub(super) fn connect(address: &str) -> Client {
+pub(crate) fn connect(address: &str) -> Client {
     let _entered = CLIENTS.handle().enter();
     Client::new(address)
 }
 
 /// Returns a client whose connection passes through a proxy that adds TLS.
-pub(crate) fn tunnel(address: String, tls: Tls) -> Client {
+pub fn tunnel(address: String, tls: Tls) -> Client {
     let listener = wait(TcpListener::bind("127.0.0.1:0")).unwrap();
     let client = connect(&listener.local_addr().unwrap().to_string());
     CLIENTS.handle().spawn(async move {
@@ -52,7 +52,7 @@ pub(crate) fn tunnel(address: String, tls: Tls) -> Client {
 }
 
 /// Calls a method of the package `etcdserverpb`, such as `KV/Put`, once.
-pub(crate) fn call<A: Message + Default + 'static>(
+pub fn call<A: Message + Default + 'static>(
     client: &Client,
     method: &'static str,
     request: impl Message + 'static,
@@ -61,7 +61,7 @@ pub(crate) fn call<A: Message + Default + 'static>(
 }
 
 /// Sends a request once, and waits at most `time` for its answer.
-pub(crate) fn call_within<A: Message + Default + 'static>(
+pub fn call_within<A: Message + Default + 'static>(
     time: Duration,
     client: &Client,
     path: &'static str,
@@ -74,12 +74,7 @@ pub(crate) fn call_within<A: Message + Default + 'static>(
 /// Sends a request such as `GET /members`. Returns the status and the body, if there is an answer.
 ///
 /// Each of the `fields` ends with a line break.
-pub(crate) fn http_send(
-    address: &str,
-    line: &str,
-    fields: &str,
-    body: &[u8],
-) -> Option<(u16, Bytes)> {
+pub fn http_send(address: &str, line: &str, fields: &str, body: &[u8]) -> Option<(u16, Bytes)> {
     let (mut socket, mut response) = (std::net::TcpStream::connect(address).ok()?, Vec::new());
     socket.set_read_timeout(Some(ANSWER)).ok()?;
     let length = format!("Content-Length: {}", body.len());
@@ -94,13 +89,13 @@ pub(crate) fn http_send(
 
 /// Returns the status and the body of a GET that must get an answer.
 #[track_caller]
-pub(crate) fn http_get(address: &str, path: &str) -> (u16, String) {
+pub fn http_get(address: &str, path: &str) -> (u16, String) {
     let (status, body) = http_send(address, &format!("GET {path}"), "", b"").expect("an answer");
     (status, String::from_utf8(body.into()).unwrap())
 }
 
 /// Returns the status of a GET, or `None` if there is no answer. `url` may have any scheme of a member.
-pub(crate) fn http_status(url: &str, tls: Option<&Tls>, path: &str, fields: &str) -> Option<u16> {
+pub fn http_status(url: &str, tls: Option<&Tls>, path: &str, fields: &str) -> Option<u16> {
     let dial = TcpDial::new(SocketOptions::default(), DEADLINE).with_tls(tls.cloned());
     wait(async {
         let mut socket = dial.dial(&url.parse().unwrap()).await.ok()?;
@@ -119,7 +114,7 @@ fn status(response: &[u8]) -> Option<u16> {
 /// Passes an entry to a peer port, as the follower `from` does if it runs `release`. Returns the status.
 ///
 /// This is for entries that no client can cause. `leader` is the header of a response of the leader.
-pub(crate) fn post_proposal(
+pub fn post_proposal(
     address: &str,
     leader: ResponseHeader,
     from: u64,

@@ -2,6 +2,9 @@
 //!
 //! The ports are outside of the range that the system uses for outgoing connections. Otherwise, while a member
 //! is down, another connection could take its port. A peer that dials the port could even connect to itself.
+//!
+//! Nothing holds these ports, so a cluster can store them for its next run. Tests run side by side, and so must hold
+//! their ports. They use `ReservedPort` of `raftwire-testkit`.
 
 use std::fs;
 use std::io;
@@ -9,6 +12,8 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use serde::{Deserialize, Serialize};
 
 /// The lowest port to choose. Lower ports belong to well-known services.
 const FIRST: u16 = 10_000;
@@ -21,8 +26,24 @@ const TRIES: u32 = 1000;
 /// starting. So the process must not try it again soon.
 static NEXT: LazyLock<AtomicUsize> = LazyLock::new(|| usize::from(fastrand::u16(..)).into());
 
+/// The addresses of a member.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Addresses {
+    pub peer: SocketAddr,
+    pub clients: SocketAddr,
+}
+
+impl Addresses {
+    /// Chooses free addresses on this machine for `members` members.
+    pub fn find(members: u64) -> io::Result<Vec<Self>> {
+        let ports = find(2 * members)?;
+        Ok(ports.as_chunks().0.iter().map(|&[peer, clients]| Self { peer, clients }).collect())
+    }
+}
+
 /// Finds `count` free ports on the loopback interface.
-pub(crate) fn find(count: u64) -> io::Result<Vec<SocketAddr>> {
+fn find(count: u64) -> io::Result<Vec<SocketAddr>> {
     let range = listening(fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").ok());
     let (first, ports) = (range.start, range.len());
     let mut found: Vec<TcpListener> = Vec::new();

@@ -2,89 +2,99 @@
 //!
 //! The programs of etcd come from the folder `RAFTWIRE_PEERS`. `RAFTWIRE_SERVER` selects another build of raftwire.
 
-use super::{connect, until, until_true};
-use raftwire_memberkit::client::Client;
-use raftwire_testkit::process::{self, Killed};
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
-use serde_json::Value;
+use crate::client::Client;
+use crate::{connect, until, until_true};
+use raftwire_launcher::log::{self, SERVING};
+use raftwire_launcher::process::Process as Child;
+use raftwire_launcher::usage;
+use raftwire_testkit::process;
+use rustix::process::Signal;
 use std::assert_matches;
 use std::env;
 use std::ffi::OsString;
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::sync::{Arc, Mutex, OnceLock};
 use tempfile::NamedTempFile;
 
-pub(super) const SERVING: &str = "serving client traffic";
 /// The flags with which a member listens on ports that no other program has.
-pub(crate) const FREE_PORTS: [&str; 2] =
+pub const FREE_PORTS: [&str; 2] =
     ["--listen-peer-urls=http://127.0.0.1:0", "--listen-client-urls=http://127.0.0.1:0"];
 /// How many lines of each log a failed test prints.
 const LOG_LINES_SHOWN: usize = 200;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Program {
+pub enum Program {
     /// A release such as `3.5`.
     Etcd(&'static str),
     Raftwire,
 }
 
 impl Program {
-    pub(super) fn words(self) -> Vec<OsString> {
+    pub(crate) fn words(self) -> Vec<OsString> {
         let Self::Etcd(release) = self else {
-            let built = || env!("CARGO_BIN_EXE_raftwire-etcd").into();
-            return vec![env::var_os("RAFTWIRE_SERVER").unwrap_or_else(built)];
+            return vec![env::var_os("RAFTWIRE_SERVER").unwrap_or_else(built_program)];
         };
         vec![peer_program(&format!("member-{release}")).into(), "etcd".into()]
     }
 }
 
+/// Returns the `raftwire-etcd` that cargo has built with the tests.
+fn built_program() -> OsString {
+    // A test that runs without cargo lacks the variable. The program is then in a folder above the test.
+    env::var_os("CARGO_BIN_EXE_raftwire-etcd").unwrap_or_else(|| {
+        let test = env::current_exe().unwrap();
+        let mut paths = test.ancestors().map(|folder| folder.join("raftwire-etcd"));
+        paths.find(|path| path.is_file()).expect("set RAFTWIRE_SERVER to raftwire-etcd").into()
+    })
+}
+
 /// Returns the path of a program of etcd, such as `wal-3.7`.
-pub(crate) fn peer_program(name: &str) -> PathBuf {
+pub fn peer_program(name: &str) -> PathBuf {
     let folder = env::var_os("RAFTWIRE_PEERS")
         .expect("set RAFTWIRE_PEERS to the output folder of perf/peers/go/build.sh");
     Path::new(&folder).join(name)
 }
 
 /// Copies the files in `from` over those in `to`, with their modes and times.
-pub(crate) fn copy_dir(from: &Path, to: &Path) {
+pub fn copy_dir(from: &Path, to: &Path) {
     let sparse = cfg!(target_os = "linux").then_some("--sparse=always");
     let status = process::command("cp").arg("-a").args(sparse).arg(from.join(".")).arg(to).status();
     assert!(status.unwrap().success());
 }
 
 /// Returns `raftwire-etcd` without arguments.
-pub(crate) fn our_program() -> Command {
+pub fn our_program() -> Command {
     process::command(&Program::Raftwire.words()[0])
 }
 
 /// Runs a command of `check`. Returns whether the check has passed, and its lines.
-pub(crate) fn run_check(command: &mut Command) -> (bool, String) {
+pub fn run_check(command: &mut Command) -> (bool, String) {
     let output = command.output().unwrap();
     assert_matches!(output.status.code(), Some(0 | 1), "{output:?}");
     (output.status.success(), String::from_utf8(output.stdout).unwrap())
 }
 
 /// Runs `check` on a data directory, with ports that no other program has.
-pub(crate) fn check_dir(dir: &Path, flags: &[&str]) -> (bool, String) {
+pub fn check_dir(dir: &Path, flags: &[&str]) -> (bool, String) {
     let mut command = our_program();
     command.env_clear().arg("check").args(FREE_PORTS).arg("--data-dir").arg(dir);
     run_check(command.args(flags))
 }
 
 /// The log of one or more processes. A test that fails gets its end.
-pub(super) struct Log {
+pub(crate) struct Log {
     name: String,
     file: NamedTempFile,
 }
 
 impl Log {
-    pub(super) fn new(name: &str) -> Arc<Self> {
+    pub(crate) fn new(name: &str) -> Arc<Self> {
         Arc::new(Self { name: name.to_owned(), file: NamedTempFile::new().unwrap() })
     }
 
-    pub(super) fn read_from(&self, offset: usize) -> String {
+    pub(crate) fn read_from(&self, offset: usize) -> String {
         String::from_utf8_lossy(&fs::read(&self.file).unwrap()[offset..]).into()
     }
 }
@@ -101,8 +111,8 @@ impl Drop for Log {
 }
 
 /// Dropping it kills the process.
-pub(crate) struct Process {
-    child: Mutex<Killed>,
+pub struct Process {
+    child: Mutex<Child>,
     log: Arc<Log>,
     /// The length of the log before the start.
     log_begin: usize,
@@ -111,19 +121,19 @@ pub(crate) struct Process {
 
 impl Process {
     /// Starts a member, and does not wait for it.
-    pub(crate) fn new(command: &mut Command) -> Self {
+    pub fn new(command: &mut Command) -> Self {
         Self::with_log(command, Log::new("member"))
     }
 
-    pub(super) fn with_log(command: &mut Command, log: Arc<Log>) -> Self {
-        let file = File::options().append(true).open(&log.file).unwrap();
+    pub(crate) fn with_log(command: &mut Command, log: Arc<Log>) -> Self {
+        let file = log::append_to(log.file.path()).unwrap();
         let log_begin = file.metadata().unwrap().len().try_into().unwrap();
-        let child = Mutex::new(Killed(command.stderr(file).spawn().unwrap()));
+        let child = Mutex::new(Child::start_in_shared_group(command.stderr(file)).unwrap());
         Self { child, log, log_begin, client: OnceLock::new() }
     }
 
     /// Starts a member, and waits until it serves clients or has ended.
-    pub(crate) fn settled(command: &mut Command) -> Self {
+    pub fn settled(command: &mut Command) -> Self {
         let member = Self::new(command);
         until_true("the member serves or ends", || {
             member.status().is_some() || member.logged_address(SERVING).is_some()
@@ -131,39 +141,37 @@ impl Process {
         member
     }
 
-    pub(crate) fn id(&self) -> u32 {
-        self.child.lock().unwrap().0.id()
+    pub fn id(&self) -> u32 {
+        self.child.lock().unwrap().id()
     }
 
-    pub(crate) fn status(&self) -> Option<ExitStatus> {
-        self.child.lock().unwrap().0.try_wait().unwrap()
+    pub fn status(&self) -> Option<ExitStatus> {
+        self.child.lock().unwrap().status()
     }
 
     /// Returns what this process has logged.
-    pub(crate) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         self.log.read_from(self.log_begin)
     }
 
     fn logged_address(&self, message: &str) -> Option<String> {
-        let log = self.log();
-        let mut lines = log.lines().flat_map(serde_json::from_str::<Value>);
-        Some(lines.find(|line| line["msg"] == message)?["address"].as_str()?.to_owned())
+        log::address_of(message, &self.log())
     }
 
     /// Waits for the line with this message, and returns its address.
     #[track_caller]
-    pub(crate) fn address_of(&self, message: &str) -> String {
+    pub fn address_of(&self, message: &str) -> String {
         until(message, || self.logged_address(message))
     }
 
     /// Waits until the member serves clients, which needs a quorum. Returns where it does.
     #[track_caller]
-    pub(crate) fn address(&self) -> String {
+    pub fn address(&self) -> String {
         self.address_of(SERVING)
     }
 
     /// Returns a client, if the member serves clients already. All of them share a connection.
-    pub(crate) fn client(&self) -> Option<Client> {
+    pub fn client(&self) -> Option<Client> {
         if self.client.get().is_none() {
             let _ = self.client.set(connect(&self.logged_address(SERVING)?));
         }
@@ -172,7 +180,7 @@ impl Process {
 
     /// Waits until the member logs `text`. It must not end before.
     #[track_caller]
-    pub(crate) fn wait_for_log(&self, text: &str) {
+    pub fn wait_for_log(&self, text: &str) {
         until_true(text, || {
             // Read the status first, because a member may end right after the line.
             let (status, has_logged) = (self.status(), self.log().contains(text));
@@ -185,37 +193,31 @@ impl Process {
     }
 
     #[track_caller]
-    pub(crate) fn ready(self) -> Self {
+    pub fn ready(self) -> Self {
         self.wait_for_log(SERVING);
         self
     }
 
     /// Asserts that the member ends with the status 1, and logs `reason`. Returns the log.
     #[track_caller]
-    pub(crate) fn fails(&self, reason: &str) -> String {
+    pub fn fails(&self, reason: &str) -> String {
         let (status, log) = (until("the member ends", || self.status()), self.log());
         assert!(status.code() == Some(1) && log.contains(reason), "{status}, {reason}");
         log
     }
 
     /// Sends a signal. After SIGSTOP it waits until all threads have stopped, because some may run on for a while.
-    pub(crate) fn signal(&self, signal: Signal) {
-        let Killed(child) = &mut *self.child.lock().unwrap();
-        // After the end of the process, its id may belong to another one.
-        if child.try_wait().unwrap().is_some() {
-            return;
-        }
-        let pid = Pid::from_child(child);
-        kill_process(pid, signal).unwrap();
+    pub fn signal(&self, signal: Signal) {
+        let child = self.child.lock().unwrap();
+        child.signal(signal);
         if signal == Signal::STOP {
-            let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
-            rustix::io::retry_on_intr(|| waitid(WaitId::Pid(pid), options)).unwrap();
+            child.wait_until_paused().unwrap();
         }
     }
 
     /// Asserts that the member runs, and that SIGTERM ends it without an error.
     #[track_caller]
-    pub(crate) fn stop(&self) {
+    pub fn stop(&self) {
         assert_eq!(self.status(), None);
         self.signal(Signal::TERM);
         assert!(until("the member ends", || self.status()).success());
@@ -223,8 +225,6 @@ impl Process {
 }
 
 /// Returns a figure of Linux about a process, such as its peak `VmHWM`.
-pub(crate) fn memory_bytes(process: u32, name: &str) -> usize {
-    let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap();
-    let kib = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).unwrap();
-    kib.trim().trim_end_matches(" kB").parse::<usize>().unwrap() << 10
+pub fn memory_bytes(process: u32, name: &str) -> usize {
+    usage::memory_bytes(process, name).unwrap().try_into().unwrap()
 }

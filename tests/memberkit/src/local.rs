@@ -1,6 +1,7 @@
 //! Members in the process of the test. The id of such a member is its number.
 
-use super::{Cluster, Member, View, soon, until, until_true, wait};
+use crate::client::Client;
+use crate::{Cluster, Member, View, soon, until, until_true, wait};
 use bytes::Bytes;
 use prost::Message;
 use raftwire::transport::PeerUrl;
@@ -10,7 +11,6 @@ use raftwire_consensus::{
     Status,
 };
 use raftwire_etcd::parts::{Applier, Assembly, Operation, PeerHandler, propose, start_node};
-use raftwire_memberkit::client::Client;
 use raftwire_mvcc::messages::{DeleteRangeRequest, PutRequest, RangeRequest};
 use raftwire_mvcc::{Error, KeyValue};
 use raftwire_storage::disk::{Disk, OsDisk};
@@ -20,14 +20,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tempfile::TempDir;
 
-pub(crate) const CLUSTER: ClusterId = ClusterId(0xc1);
+pub const CLUSTER: ClusterId = ClusterId(0xc1);
 
-pub(crate) struct Local {
+pub struct Local {
     /// The settings of the next start.
-    pub(crate) config: NodeConfig,
-    pub(crate) disk: Arc<dyn Disk>,
+    pub config: NodeConfig,
+    pub disk: Arc<dyn Disk>,
     /// Passes the requests of peers to the first assembly that the member serves, if `config` names it.
-    pub(crate) handler: PeerHandler,
+    pub handler: PeerHandler,
     // This field comes before the directory, so that the member stops before its files are removed.
     running: Mutex<Option<Node<Applier>>>,
     port: ReservedPort,
@@ -47,7 +47,7 @@ impl Local {
         }
     }
 
-    pub(crate) fn try_start(&self) -> Result<(), NodeError> {
+    pub fn try_start(&self) -> Result<(), NodeError> {
         let listener = until("the port is free", || TcpListener::bind(self.port.address()).ok());
         let node = start_node(self.config.clone(), listener, self.disk.clone())?;
         *self.running.lock().unwrap() = Some(node);
@@ -55,18 +55,18 @@ impl Local {
     }
 
     #[track_caller]
-    pub(crate) fn node(&self) -> Node<Applier> {
+    pub fn node(&self) -> Node<Applier> {
         let node = self.running.lock().unwrap().clone();
         node.expect("the member runs")
     }
 
     /// Returns the other parts of the running member, with the default settings.
-    pub(crate) fn assemble(&self) -> Assembly {
+    pub fn assemble(&self) -> Assembly {
         Assembly::with_defaults(self.node(), self.config.request_timeout)
     }
 
     /// Serves clients and peers, and does the work of a leader, on the current runtime.
-    pub(crate) async fn serve(&self, assembly: Assembly) -> Client {
+    pub async fn serve(&self, assembly: Assembly) -> Client {
         assembly.serve_peers(&self.handler);
         tokio::spawn(assembly.clone().run_tasks());
         Client::new(&listen(assembly).await)
@@ -74,7 +74,7 @@ impl Local {
 }
 
 /// Serves only clients, on a free port and on the current runtime. Returns the address.
-pub(crate) async fn listen(assembly: Assembly) -> String {
+pub async fn listen(assembly: Assembly) -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(assembly.serve_clients(listener));
@@ -83,17 +83,18 @@ pub(crate) async fn listen(assembly: Assembly) -> String {
 
 /// A summary of the state, to compare members at the same index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Digest {
-    pub(crate) applied: u64,
+pub struct Digest {
+    pub applied: u64,
     /// The running hash of all keys and values.
-    pub(crate) hash: u64,
-    pub(crate) keys: u64,
+    pub hash: u64,
+    pub keys: u64,
     /// The sum of the versions of all keys.
-    pub(crate) versions: u64,
+    pub versions: u64,
 }
 
 /// Writes and reads keys without a client. A write returns the index of its entry.
-pub(crate) trait Keys {
+#[allow(async_fn_in_trait, reason = "the callers know the one type that has this trait")]
+pub trait Keys {
     async fn put(&self, key: Bytes, value: Bytes) -> Result<u64, ProposeError>;
     async fn delete(&self, key: Bytes) -> Result<u64, ProposeError>;
     /// Reads this member's store, which may be behind.
@@ -160,12 +161,12 @@ impl Member for Local {
 /// Async tests must not stop a member or send a request with these methods, because those block on a runtime.
 impl Cluster<Local> {
     /// Returns the founders of a cluster. None of them runs yet.
-    pub(crate) fn local(count: u64, configure: impl Fn(&mut NodeConfig)) -> Self {
+    pub fn local(count: u64, configure: impl Fn(&mut NodeConfig)) -> Self {
         Self::of((1..=count).map(Local::new)).found(configure)
     }
 
     /// Returns three founders whose links can be cut. Elections are fast, but not so fast that a busy machine causes some.
-    pub(crate) fn linked_local(configure: impl Fn(&mut NodeConfig)) -> Self {
+    pub fn linked_local(configure: impl Fn(&mut NodeConfig)) -> Self {
         Self::of((1..=3).map(Local::new)).behind_links().found(|config| {
             config.tick = Duration::from_millis(30);
             configure(config);
@@ -173,7 +174,7 @@ impl Cluster<Local> {
     }
 
     /// Starts three linked members, and waits for their leader.
-    pub(crate) fn start_local(configure: impl Fn(&mut NodeConfig)) -> Self {
+    pub fn start_local(configure: impl Fn(&mut NodeConfig)) -> Self {
         let cluster = Self::linked_local(configure).start_all();
         cluster.leader();
         cluster
@@ -192,12 +193,12 @@ impl Cluster<Local> {
         Founder { id: MemberId(id), urls: self.urls(id), is_learner: false }
     }
 
-    pub(crate) fn urls(&self, id: u64) -> Vec<PeerUrl> {
+    pub fn urls(&self, id: u64) -> Vec<PeerUrl> {
         vec![self.url(id).parse().unwrap()]
     }
 
     /// Makes the members answer the requests of etcd's API that their peers forward.
-    pub(crate) fn with_handlers(mut self) -> Self {
+    pub fn with_handlers(mut self) -> Self {
         for member in &mut self.members {
             member.config.http_handler = Some(Arc::new(member.handler.clone()));
         }
@@ -205,18 +206,18 @@ impl Cluster<Local> {
     }
 
     /// Starts all members, and does not wait for a leader.
-    pub(crate) fn start_all(self) -> Self {
+    pub fn start_all(self) -> Self {
         self.members.iter().for_each(|member| member.try_start().unwrap());
         self
     }
 
     #[track_caller]
-    pub(crate) fn start_member(&self, id: u64) {
+    pub fn start_member(&self, id: u64) {
         self[id].try_start().unwrap();
     }
 
     /// Makes a member the first leader, without waiting for an election timeout.
-    pub(crate) fn elect(self, id: u64) -> Self {
+    pub fn elect(self, id: u64) -> Self {
         let streams = 4 * (self.members.len() - 1);
         let is_connected = |member: &Local| member.node().open_streams() == streams;
         until_true("all streams are open", || self.members.iter().all(is_connected));
@@ -227,7 +228,7 @@ impl Cluster<Local> {
     }
 
     /// Prepares one more member with the settings of the first one. Returns its id and its URLs.
-    pub(crate) fn add(&mut self) -> (MemberId, Vec<PeerUrl>) {
+    pub fn add(&mut self) -> (MemberId, Vec<PeerUrl>) {
         let mut new = Local::new(self.members.len() as u64 + 1);
         let (id, mut config) = (new.config.id, self[1].config.clone());
         (config.id, config.dir, config.pool) = (id, new.config.dir, new.config.pool);
@@ -238,46 +239,46 @@ impl Cluster<Local> {
 
     /// Starts a member that was added. `members` are the current members of the cluster.
     #[track_caller]
-    pub(crate) fn join_member(&mut self, id: u64, members: &[u64]) {
+    pub fn join_member(&mut self, id: u64, members: &[u64]) {
         self[id].config.members = members.iter().map(|id| self.founder(*id)).collect();
         self[id].config.join = true;
         self.start_member(id);
     }
 
-    pub(crate) fn stop_all(&self) {
+    pub fn stop_all(&self) {
         self.running().into_iter().for_each(|id| self.stop_member(id));
     }
 
-    pub(crate) fn stop_member(&self, id: u64) {
+    pub fn stop_member(&self, id: u64) {
         let node = self[id].running.lock().unwrap().take();
         wait(node.expect("the member runs").stop());
     }
 
     /// Waits until a member has ended by itself. Returns the error.
     #[track_caller]
-    pub(crate) fn ended(&self, id: u64) -> Arc<NodeError> {
+    pub fn ended(&self, id: u64) -> Arc<NodeError> {
         let node = self[id].running.lock().unwrap().take();
         soon(node.expect("the member runs").ended()).expect("an error ended the member")
     }
 
-    pub(crate) fn status(&self, id: u64) -> Status {
+    pub fn status(&self, id: u64) -> Status {
         self[id].node().status()
     }
 
-    pub(crate) fn try_put(&self, id: u64, key: &str, value: &str) -> Result<(), ProposeError> {
+    pub fn try_put(&self, id: u64, key: &str, value: &str) -> Result<(), ProposeError> {
         let (key, value) = (key.to_owned().into(), value.to_owned().into());
         wait(self[id].node().put(key, value)).map(|_| ())
     }
 
     /// Deletes a key through a member. Repeats failed requests.
     #[track_caller]
-    pub(crate) fn delete(&self, id: u64, key: &'static str) {
+    pub fn delete(&self, id: u64, key: &'static str) {
         until("a deletion", || wait(self[id].node().delete(key.into())).ok());
     }
 
     /// Puts a value through a member. Repeats failed requests, so the put may take effect twice.
     #[track_caller]
-    pub(crate) fn put(&self, id: u64, key: &str, value: &str) {
+    pub fn put(&self, id: u64, key: &str, value: &str) {
         until(&format!("a put of {key} through member {id}"), || {
             match self.try_put(id, key, value) {
                 Ok(()) => Some(()),
@@ -288,13 +289,13 @@ impl Cluster<Local> {
     }
 
     /// Puts keys with these numbers. Each value is the number of its key.
-    pub(crate) fn put_many(&self, id: u64, from: u64, count: u64) {
+    pub fn put_many(&self, id: u64, from: u64, count: u64) {
         for number in from..from + count {
             self.put(id, &format!("key-{number}"), &number.to_string());
         }
     }
 
-    pub(crate) fn try_get(&self, id: u64, key: &str) -> Result<Option<String>, ReadError> {
+    pub fn try_get(&self, id: u64, key: &str) -> Result<Option<String>, ReadError> {
         let node = self[id].node();
         wait(node.read())?;
         Ok(self.get_stale(id, key))
@@ -302,23 +303,23 @@ impl Cluster<Local> {
 
     /// Reads a key through a member. Repeats failed requests.
     #[track_caller]
-    pub(crate) fn get(&self, id: u64, key: &str) -> Option<String> {
+    pub fn get(&self, id: u64, key: &str) -> Option<String> {
         until(&format!("a read of {key} through member {id}"), || self.try_get(id, key).ok())
     }
 
     /// Reads a key on one member, which may return an old value.
-    pub(crate) fn get_stale(&self, id: u64, key: &str) -> Option<String> {
+    pub fn get_stale(&self, id: u64, key: &str) -> Option<String> {
         let pair = self[id].node().pair(key);
         Some(String::from_utf8(pair?.value.to_vec()).unwrap())
     }
 
-    pub(crate) fn try_change(&self, id: u64, change: &MemberChange) -> Result<(), ProposeError> {
+    pub fn try_change(&self, id: u64, change: &MemberChange) -> Result<(), ProposeError> {
         wait(self[id].node().change(change.clone()))
     }
 
     /// Changes the membership. Repeats the request while another change is pending.
     #[track_caller]
-    pub(crate) fn change(&self, id: u64, change: &MemberChange) {
+    pub fn change(&self, id: u64, change: &MemberChange) {
         until(&format!("{change:?} through member {id}"), || match self.try_change(id, change) {
             Ok(()) => Some(()),
             Err(ProposeError::Dropped | ProposeError::Lost(_)) => None,
@@ -329,19 +330,14 @@ impl Cluster<Local> {
 
     /// Waits until the status of a member fulfils a condition.
     #[track_caller]
-    pub(crate) fn until_status(
-        &self,
-        what: &str,
-        id: u64,
-        holds: impl Fn(&Status) -> bool,
-    ) -> Status {
+    pub fn until_status(&self, what: &str, id: u64, holds: impl Fn(&Status) -> bool) -> Status {
         until(&format!("member {id}: {what}"), || Some(self.status(id)).filter(&holds))
     }
 
     /// Waits until all running members have applied the same index, and compares their states. No
     /// client may write meanwhile.
     #[track_caller]
-    pub(crate) fn assert_equal(&self) -> Digest {
+    pub fn assert_equal(&self) -> Digest {
         let ids = self.running();
         let digest = |id: &u64| self[*id].node().digest();
         let digests = until("all members have applied the same entries", || {

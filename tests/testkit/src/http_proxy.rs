@@ -1,4 +1,4 @@
-//! A proxy for HTTP and SOCKS. The tests of the member use it too.
+//! A proxy for HTTP and SOCKS.
 //!
 //! It needs the login `ann` with `p@ss`. It removes the headers for one hop, and turns each body into chunks.
 
@@ -10,11 +10,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, copy, copy_bidirectional, split};
 
 /// The login as a URL has it.
-pub(crate) const LOGIN: &str = "ann:p%40ss";
+pub const LOGIN: &str = "ann:p%40ss";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(dead_code, reason = "the tests of the member need only some modes")]
-pub(crate) enum Mode {
+pub enum Mode {
     /// Keeps connections open, and passes only the path of a URL on.
     Forwards,
     /// Closes the connection after each response, and passes the whole URL on.
@@ -27,14 +26,15 @@ pub(crate) enum Mode {
 }
 
 #[derive(Clone)]
-pub(crate) struct HttpProxy {
+#[allow(missing_debug_implementations, reason = "`Dial` has none")]
+pub struct HttpProxy {
     upstream: Arc<dyn Dial>,
     /// The mode, and the method and target of each request.
     state: Arc<Mutex<(Mode, Vec<String>)>>,
 }
 
 impl HttpProxy {
-    pub(crate) fn new(upstream: impl Dial, mode: Mode) -> Self {
+    pub fn new(upstream: impl Dial, mode: Mode) -> Self {
         Self { upstream: Arc::new(upstream), state: Arc::new(Mutex::new((mode, Vec::new()))) }
     }
 
@@ -42,17 +42,21 @@ impl HttpProxy {
         self.state.lock().unwrap()
     }
 
-    #[allow(dead_code, reason = "the tests of the member keep one mode")]
-    pub(crate) fn set(&self, mode: Mode) {
+    pub fn set(&self, mode: Mode) {
         self.state().0 = mode;
     }
 
     /// Takes the method and the target of each request since the last call.
-    pub(crate) fn requests(&self) -> Vec<String> {
+    pub fn requests(&self) -> Vec<String> {
         std::mem::take(&mut self.state().1)
     }
 
-    pub(crate) async fn serve(self, mut client: BoxSocket) -> io::Result<()> {
+    /// Serves one connection.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the connection to the client or to its peer breaks.
+    pub async fn serve(self, mut client: BoxSocket) -> io::Result<()> {
         let mut input = BytesMut::from(&[client.read_u8().await?][..]);
         if input[0] == 5 {
             return self.socks(client).await;
