@@ -18,9 +18,9 @@ async fn assert_all_show(nodes: &[Node], odd: &Odd) {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn all_nodes_apply_the_command_that_was_written() {
-    let nodes = group(&[0, 1, 2].map(host), 0, 0).await;
+    let nodes = cluster(&Links::new(1000, MS), 3, Serde).await;
     let odds = [Odd::Set { value: Value::Blob("abc".into()) }, Odd::Patch { ttl: Some(None) }];
     for odd in &odds {
         nodes[0].raft.client_write(Command::Show(odd.clone())).await.unwrap();
@@ -59,9 +59,9 @@ async fn a_command_that_would_change_enters_no_log() {
     assert_eq!(nodes[0].put("color", "blue").await, index + 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_leader_applies_a_checked_command_as_its_followers_do() {
-    let nodes = group(&[0, 1].map(host), 0, 0).await;
+    let nodes = cluster(&Links::new(1000, MS), 2, Serde).await;
     let command = nodes[0].network.check(Command::Show(Odd::Local { is_marked: true })).unwrap();
     nodes[0].raft.client_write(command).await.unwrap();
     assert_all_show(&nodes, &Odd::Local { is_marked: false }).await;
