@@ -1,7 +1,7 @@
 //! Encoders and decoders for the messages of a raft.
 //!
 //! Between your own programs, use [`Codec`]. It carries all messages of any raft on one connection, with tokio or
-//! with threads. The other codecs speak etcd's peer protocol:
+//! with threads. The other codecs speak etcd's peer protocol, and the transport uses only these:
 //!
 //! - [`msgappv2`]: carries `MsgApp`s. In steady state a leader sends compressed `AppEntries`
 //!   frames.

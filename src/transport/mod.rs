@@ -191,16 +191,7 @@
 // | `api` | the methods of `Transport` |
 // | `shared_port` | shares a port with the application's server |
 //
-// | to add | write |
-// |---|---|
-// | a frame of a stream | its encoder and decoder in `crate::codec`. `streams/delivery/handing.rs` handles what arrives |
-// | a frame of a call | its bytes in `calls/frame.rs`, and its cases in `calls/outbox.rs` and `calls/inbox.rs` |
-// | a codec for streams | a variant in `protocol/stream_codec.rs`. The compiler then shows the other places |
-// | a kind of request | its head in `protocol/request.rs`, and an `Endpoint` in `accept/route.rs` |
-// | a metric | a counter in `report/stats.rs`, and a row in `metrics/families.rs` |
-// | an event | a variant in `report/event.rs`, and its line in `report/log.rs` |
-// | a setting | a field, its default and its check in `settings/config.rs` |
-// | a method that only adapters need | a function in `api/internal.rs` |
+// `docs/architecture.md` says where to add a frame, a metric, an event or a setting.
 
 #[cfg_attr(not(test), deny(clippy::indexing_slicing))]
 mod accept;

@@ -75,7 +75,7 @@ async fn serve<M: TransportMessage>(
                 answers: is_duplex.then(|| context.pool_for_answers(connection.is_peer)),
                 reader: connection.claim,
                 is_raftwire: connection.server.is_raftwire,
-                reads_short_frames: connection.server.reads_short_frames,
+                known_frames: connection.server.known_frames,
             };
             stream.write(&context, &peer, connection.socket).await;
         }

@@ -17,7 +17,7 @@ use crate::MemberId;
 use crate::http::{Body, HeadLimits, Headers, RequestHead};
 use crate::transport::peer::contact::Membership;
 use crate::transport::protocol::identity::{
-    DUPLEX, Identity, is_raftwire, names_duplex, reads_short_frames,
+    DUPLEX, Identity, KnownFrames, is_raftwire, names_duplex,
 };
 use crate::transport::protocol::reported_identity::ReportedIdentity;
 use crate::transport::protocol::response::{HttpResponse, write_duplex_head, write_stream_head};
@@ -40,7 +40,7 @@ pub(super) struct HttpServer {
     greeter: Greeter,
     /// Whether raftwire has asked for the stream, and not etcd.
     pub(super) is_raftwire: bool,
-    pub(super) reads_short_frames: bool,
+    pub(super) known_frames: KnownFrames,
     /// The ids, the version and the dialect from the headers of the last refused request, for the log.
     pub(super) refused: ReportedIdentity,
 }
@@ -111,7 +111,7 @@ impl HttpServer {
             incomplete: 0,
             greeter: Greeter::default(),
             is_raftwire: false,
-            reads_short_frames: false,
+            known_frames: KnownFrames::default(),
             refused: ReportedIdentity::default(),
         }
     }
@@ -197,7 +197,7 @@ impl HttpServer {
             Ok(Endpoint::Stream { codec, from }) => {
                 let closes = !head.keeps_alive();
                 self.is_raftwire = is_raftwire(&head.headers);
-                self.reads_short_frames = reads_short_frames(&head.headers);
+                self.known_frames = KnownFrames::of(&head.headers);
                 write_stream_head(
                     identity,
                     &http_date(now()),

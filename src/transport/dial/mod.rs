@@ -31,6 +31,7 @@ impl<M: 'static> TaskContext<M> {
         self.dial_for(Purpose::Requests, peer, url).await
     }
 
+    /// Connects to `peer` at `url`, greets it if necessary, and records the result in its contact.
     pub(crate) async fn dial_for(
         &self,
         purpose: Purpose,

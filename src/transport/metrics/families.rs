@@ -1,6 +1,7 @@
 //! The names, types and labels of the metrics, and where their values come from.
 //!
-//! `metrics/mod.rs` builds Prometheus's types from this list.
+//! `metrics/mod.rs` builds Prometheus's types from this list. The etcd member shows all of them.
+//! A metric that etcd lacks begins with `raftwire_`. It labels a peer `To` or `From` for traffic, and `Remote` otherwise.
 //!
 //! Source: etcd 3.7.4, `rafthttp/metrics.go:19-181` and `membership/metrics.go:19-44`.
 //! The help texts of etcd's metrics are etcd's.

@@ -31,6 +31,8 @@ pub(crate) const DIALECT: &str = "X-Raftwire-Dialect";
 pub(crate) const GROUP: &str = "X-Raftwire-Group";
 
 /// Says that a member with groups reads short frames, in requests and responses. Its value is [`SHORT_FRAMES`].
+///
+/// Members compare the whole value, so another kind of frame needs another header.
 pub(crate) const FRAMES: &str = "X-Raftwire-Frames";
 pub(crate) const SHORT_FRAMES: &str = "short";
 
@@ -74,6 +76,20 @@ impl Process {
     }
 }
 
+/// The kinds of frames that not every member knows, and whether the reader of one connection does.
+///
+/// The reader announces them with [`Identity::process_and_frame_headers`].
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct KnownFrames {
+    pub(crate) has_short: bool,
+}
+
+impl KnownFrames {
+    pub(crate) fn of(headers: &Headers) -> Self {
+        Self { has_short: headers.get(FRAMES) == Some(SHORT_FRAMES.as_bytes()) }
+    }
+}
+
 /// The values that this member sends in its headers, and compares with those of peers.
 #[derive(Clone, Debug)]
 pub(crate) struct Identity {
@@ -103,7 +119,7 @@ impl Identity {
     }
 
     /// Returns the headers that tell a peer the id of this process, and which frames it reads.
-    pub(crate) fn process_headers(&self) -> impl Iterator<Item = (&'static str, &str)> {
+    pub(crate) fn process_and_frame_headers(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let process = self.process_text.as_deref().map(|text| (PROCESS, text));
         process.into_iter().chain(self.has_groups.then_some((FRAMES, SHORT_FRAMES)))
     }
@@ -137,10 +153,6 @@ impl Identity {
 /// Whether a request comes from raftwire. Other clients get exactly the responses of etcd.
 pub(crate) fn is_raftwire(headers: &Headers) -> bool {
     headers.get("User-Agent").is_some_and(|agent| agent.starts_with(b"raftwire/"))
-}
-
-pub(crate) fn reads_short_frames(headers: &Headers) -> bool {
-    headers.get(FRAMES) == Some(SHORT_FRAMES.as_bytes())
 }
 
 /// Whether a request asks for [`DUPLEX_PROTOCOL`], or a response grants it.

@@ -182,7 +182,7 @@ fn request_head(
     if let Some(dialect) = identity.dialect {
         header(DIALECT, dialect);
     }
-    identity.process_headers().for_each(|(name, value)| header(name, value));
+    identity.process_and_frame_headers().for_each(|(name, value)| header(name, value));
     if let Some(to) = to {
         header(RAFT_TO, &to.to_string());
     }

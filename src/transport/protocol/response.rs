@@ -57,7 +57,9 @@ impl HttpResponse {
     }
 
     pub(crate) fn with_process(self, identity: &Identity) -> Self {
-        identity.process_headers().fold(self, |response, (name, value)| response.with(name, value))
+        identity
+            .process_and_frame_headers()
+            .fold(self, |response, (name, value)| response.with(name, value))
     }
 
     pub(crate) fn with_version(self, identity: &Identity) -> Self {
@@ -148,7 +150,7 @@ fn write_upgrade(identity: &Identity, protocol: &str, lines: &str, out: &mut Vec
 }
 
 fn write_process(identity: &Identity, head: &mut String) {
-    for (name, value) in identity.process_headers() {
+    for (name, value) in identity.process_and_frame_headers() {
         let _ = write!(head, "{name}: {value}\r\n");
     }
 }

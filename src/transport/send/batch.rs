@@ -173,6 +173,8 @@ impl Batch {
     }
 
     /// Appends a link heartbeat. It counts as bytes, but not as a message.
+    ///
+    /// Use this only for a batch outside the lanes. A flush would wait for ever for a lane's batch that has no message.
     pub(crate) fn put_heartbeat(&mut self, encode: impl FnOnce(&mut WriteQueue)) {
         let before = self.buffer.len();
         encode(&mut self.buffer);

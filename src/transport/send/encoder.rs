@@ -9,6 +9,7 @@ use crate::error::{EncodeError, EncodeErrorKind};
 use crate::raftpb::{Head, Message, Parts, RaftMessage, is_bare_link_heartbeat};
 use crate::transport::protocol::etcd_2;
 use crate::transport::protocol::identity::GROUP;
+use crate::transport::protocol::identity::KnownFrames;
 use crate::transport::protocol::stream_codec::StreamCodec;
 
 /// The encoder of a connection.
@@ -34,10 +35,10 @@ impl Encoder {
         }
     }
 
-    /// Lets a stream with groups use short frames, if its reader knows them.
-    pub(crate) fn with_short_frames(self, reads_short_frames: bool) -> Self {
+    /// Lets the stream use the frames that its reader knows.
+    pub(crate) fn for_reader(self, known: KnownFrames) -> Self {
         match self {
-            Self::Groups(encoder) => Self::Groups(encoder.with_short_frames(reads_short_frames)),
+            Self::Groups(encoder) => Self::Groups(encoder.with_short_frames(known.has_short)),
             other => other,
         }
     }

@@ -360,9 +360,9 @@ impl Default for SnapshotLimits {
 
 /// The limits of a send queue.
 ///
-/// A peer has six queues: one for the `msgapp` stream, and for the `message` stream one for small messages and one
-/// for messages that may be large, such as proposals. The pipeline has one for appends, one for proposals and one
-/// for all others.
+/// A peer has seven queues. The `msgapp` stream has one, and so have the answers that return on its connection.
+/// The `message` stream has one for small messages, and one for messages that may be large, such as proposals.
+/// The pipeline has one for appends, one for proposals and one for all others.
 ///
 /// `send` refuses a message that would exceed either limit. A message that is larger than `bytes_max`
 /// by itself is accepted if the queue is empty.

@@ -8,7 +8,7 @@ use crate::transport::context::TaskContext;
 use crate::transport::context::remotes::announced_urls;
 use crate::transport::net::client::HttpClient;
 use crate::transport::peer::Peer;
-use crate::transport::protocol::identity::{DUPLEX, Process, names_duplex, reads_short_frames};
+use crate::transport::protocol::identity::{DUPLEX, KnownFrames, Process, names_duplex};
 use crate::transport::protocol::request::{
     check_stream_response, duplex_request, named_probe_request, probe_request, stream_request,
     with_compression,
@@ -27,8 +27,8 @@ pub(super) struct Connected {
     pub(super) received: Bytes,
     /// Whether the peer reads the answers from this connection.
     pub(super) is_duplex: bool,
-    /// Whether these answers may take short frames.
-    pub(super) reads_short_frames: bool,
+    /// The frames that these answers may use.
+    pub(super) known_frames: KnownFrames,
     /// Whether the body consists of sections.
     #[cfg(feature = "compression")]
     pub(super) is_compressed: bool,
@@ -204,7 +204,7 @@ impl<'a, M: 'static> Opener<'a, M> {
             body,
             received,
             is_duplex,
-            reads_short_frames: reads_short_frames(&head.headers),
+            known_frames: KnownFrames::of(&head.headers),
             #[cfg(feature = "compression")]
             is_compressed: context.identity.compresses_with(&head.headers),
             may_upgrade: false,

@@ -7,6 +7,7 @@ use crate::transport::context::TaskContext;
 use crate::transport::net::socket::limit_unsent;
 use crate::transport::peer::Peer;
 use crate::transport::peer::contact::{Claim, Role};
+use crate::transport::protocol::identity::KnownFrames;
 use crate::transport::protocol::stream_codec::StreamCodec;
 use crate::transport::send::{Encoder, StreamFraming, StreamWriter};
 use crate::transport::{BoxSocket, Event, StreamKind, TransportMessage};
@@ -21,7 +22,7 @@ pub(crate) struct Outgoing {
     pub(crate) reader: Claim,
     /// Whether the reader is raftwire, and not etcd.
     pub(crate) is_raftwire: bool,
-    pub(crate) reads_short_frames: bool,
+    pub(crate) known_frames: KnownFrames,
 }
 
 impl Outgoing {
@@ -43,7 +44,7 @@ impl Outgoing {
         let writer = StreamWriter::attach(
             &socket,
             peer.queue(kind),
-            Encoder::stream(self.codec, codec).with_short_frames(self.reads_short_frames),
+            Encoder::stream(self.codec, codec).for_reader(self.known_frames),
             peer.counters(kind),
             &config.timeouts,
             self.framing,

@@ -11,7 +11,7 @@ use crate::transport::context::TaskContext;
 use crate::transport::net::proxy::Purpose;
 use crate::transport::peer::Peer;
 use crate::transport::peer::contact::Claim;
-use crate::transport::protocol::identity::{Process, reads_short_frames};
+use crate::transport::protocol::identity::{KnownFrames, Process};
 use crate::transport::protocol::request::push_request;
 use crate::transport::send::StreamFraming;
 use crate::transport::{BoxSocket, ConnectionError, StreamKind, TransportMessage};
@@ -72,7 +72,7 @@ async fn open<M: TransportMessage>(
             answers: None,
             reader: Claim { process, ..Claim::default() },
             is_raftwire: true,
-            reads_short_frames: reads_short_frames(&head.headers),
+            known_frames: KnownFrames::of(&head.headers),
         };
         Some((client.socket, stream))
     };

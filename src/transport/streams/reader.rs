@@ -195,7 +195,7 @@ impl<M: TransportMessage> StreamReader<M> {
         let kind = StreamKind::Message;
         let on_written = |messages| context.emit(&Event::Written { peer: peer.id, kind, messages });
         let encoder = Encoder::stream(context.identity.codec(kind), config.codec.clone());
-        let encoder = encoder.with_short_frames(stream.reads_short_frames);
+        let encoder = encoder.for_reader(stream.known_frames);
         let (queue, counters, timeouts) = (&peer.answers, peer.counters(kind), &config.timeouts);
         let framing = StreamFraming::DuplexAnswers;
         let writer = StreamWriter::attach(

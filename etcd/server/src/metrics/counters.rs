@@ -29,10 +29,18 @@ impl Counters {
     }
 
     pub(crate) fn register(&self, registry: &Registry) -> prometheus::Result<()> {
-        let checks = [&self.healthy, &self.unhealthy];
-        let reads = [&self.slow_reads, &self.failed_reads];
-        let rest = [&self.events, &self.expired_leases, &self.v2_watches];
-        let mut all = checks.into_iter().chain(reads).chain(rest);
-        all.try_for_each(|it| registry.register(Box::new(it.clone())))
+        // The pattern names each field, so that the compiler reports a counter that is left out.
+        let Self {
+            events,
+            expired_leases,
+            healthy,
+            unhealthy,
+            slow_reads,
+            failed_reads,
+            v2_watches,
+        } = self;
+        let all =
+            [events, expired_leases, healthy, unhealthy, slow_reads, failed_reads, v2_watches];
+        all.into_iter().try_for_each(|it| registry.register(Box::new(it.clone())))
     }
 }

@@ -1,4 +1,4 @@
-//! The metrics of a member for Prometheus, with etcd's names. Each is registered once.
+//! The metrics of a member for Prometheus. Each has etcd's name, or begins with `raftwire_member_` if etcd lacks it.
 //!
 //! ```text
 //! slow          warns about slow requests
@@ -26,7 +26,7 @@ use crate::config::values::observing::ObservingConfig;
 use crate::mutex::lock;
 use calls::MethodMetrics;
 use prometheus::{Registry, TextEncoder};
-use readings::Gauges;
+use readings::ScrapedMetrics;
 use std::sync::{Arc, Mutex};
 
 /// The metrics of one member.
@@ -35,7 +35,7 @@ pub(crate) struct Metrics {
     registry: Registry,
     methods: Vec<Arc<MethodMetrics>>,
     /// Locked during a scrape, so that it shows the values of one moment.
-    gauges: Mutex<Gauges>,
+    scraped: Mutex<ScrapedMetrics>,
 }
 
 impl Metrics {
@@ -50,7 +50,7 @@ impl Metrics {
         config: &ObservingConfig,
     ) -> prometheus::Result<Self> {
         let methods = calls::register(&registry, methods, config)?;
-        Ok(Self { methods, gauges: Mutex::new(Gauges::register(&registry)?), registry })
+        Ok(Self { methods, scraped: Mutex::new(ScrapedMetrics::register(&registry)?), registry })
     }
 
     /// Counts a request. `method` is a position in the list that [`new`](Self::new) got.
@@ -60,8 +60,8 @@ impl Metrics {
 
     /// Returns the response to `GET /metrics`.
     pub(crate) fn text(&self, readings: &Readings) -> prometheus::Result<String> {
-        let gauges = lock(&self.gauges);
-        gauges.set(readings);
+        let scraped = lock(&self.scraped);
+        scraped.set(readings);
         TextEncoder::new().encode_to_string(&self.registry.gather())
     }
 }

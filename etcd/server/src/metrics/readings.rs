@@ -130,7 +130,7 @@ pub(crate) fn text_of_stopped(cause: &str) -> String {
 
 /// A metric for each row of the tables.
 #[derive(Debug)]
-pub(super) struct Gauges {
+pub(super) struct ScrapedMetrics {
     sick: IntGaugeVec,
     alarms: IntGaugeVec,
     v2_reads: IntCounterVec,
@@ -140,7 +140,7 @@ pub(super) struct Gauges {
     labelled: Vec<IntGaugeVec>,
 }
 
-impl Gauges {
+impl ScrapedMetrics {
     pub(super) fn register(registry: &Registry) -> prometheus::Result<Self> {
         let help = "Whether this member is sick, and why";
         let sick = register_int_gauge_vec_with_registry!(SICK, help, &["cause"], registry)?;

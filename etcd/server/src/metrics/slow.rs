@@ -172,11 +172,11 @@ struct Keyed {
 #[derive(Message)]
 struct Txn {
     #[prost(message, optional, tag = "2")]
-    success: Option<Operation>,
+    success: Option<TxnOp>,
 }
 
 #[derive(Message)]
-struct Operation {
+struct TxnOp {
     #[prost(message, optional, tag = "1")]
     range: Option<Keyed>,
     #[prost(message, optional, tag = "2")]
@@ -190,12 +190,12 @@ impl Entry {
         let Self { range, put, delete_range, txn } = self;
         match txn {
             Some(txn) => format!("txn:<{}>", txn.success.unwrap_or_default().describe()),
-            None => Operation { range, put, delete_range }.describe(),
+            None => TxnOp { range, put, delete_range }.describe(),
         }
     }
 }
 
-impl Operation {
+impl TxnOp {
     fn describe(self) -> String {
         let all = [("range", self.range), ("put", self.put), ("delete_range", self.delete_range)];
         let texts = all.into_iter().filter_map(|(name, keyed)| {

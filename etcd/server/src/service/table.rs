@@ -1,6 +1,6 @@
 //! The table of methods. Transports, admission and metrics know the methods only from it.
 //!
-//! To add a method, write its function in the file of its service, and give it a row.
+//! `docs/architecture.md` says how to add a method.
 
 use super::decode::Input;
 use super::encode::{Encoded, Response};
@@ -124,6 +124,10 @@ macro_rules! methods {
     };
 }
 
+/// The second line of a row has the paths for JSON, who may call the method, which members serve it, and its priority.
+/// The rights to keys are checked later, in `state/auth/access.rs`.
+///
+/// Add a row at the end, because the fuzzers' inputs name a method by its position.
 const METHODS: &[Method] = methods! {
     "etcdserverpb.KV" "Range" Unary kv.range(RangeRequest) -> RangeResponse,
         ["/v3/kv/range"], User, AnyMember, Normal;

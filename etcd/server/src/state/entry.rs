@@ -268,6 +268,20 @@ mod tests {
     }
 
     #[test]
+    fn knows_the_same_operations_as_prost() {
+        for tag in (1..=10_000).filter(|tag| *tag != tags::V2) {
+            let request = if tag == tags::CLUSTER_VERSION { &b"\x0a\x053.7.0"[..] } else { b"" };
+            let decoded = InternalRaftRequest::decode(&*field(tag, request));
+            let is_declared = decoded.is_ok_and(|it| it.operation.is_some());
+            let is_read = matches!(read_field(tag, request), Ok((_, LoggedRequest::Operation(_))));
+            assert_eq!(
+                is_read, is_declared,
+                "`read_request` and `InternalRaftRequest` differ in {tag}"
+            );
+        }
+    }
+
+    #[test]
     fn entries_that_change_nothing_in_etcd_are_harmless() {
         for tag in [3, 1013, 1102, 1106, 1107, 1202, 9900] {
             assert_eq!(read_field(tag, b""), Ok((7, LoggedRequest::Nothing)), "{tag}");

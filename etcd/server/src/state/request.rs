@@ -28,6 +28,9 @@ pub struct InternalRaftRequest {
 }
 
 /// An operation in the log.
+///
+/// A member stops at an entry whose operation it lacks. So propose a new operation only if a rule in
+/// `cluster_version.rs` says that all members know it.
 #[derive(Clone, PartialEq, Oneof)]
 pub enum Operation {
     /// Puts a value.

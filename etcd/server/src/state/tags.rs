@@ -1,4 +1,6 @@
 //! The tags of the fields of an entry. Source: etcd `api/etcdserverpb/raft_internal.proto`.
+//!
+//! For a new tag, also decide whether it belongs in `may_commit_early`, `lease_effect` and `is_slow_with`.
 
 /// A whole request in the format of the v2 API.
 pub(crate) const V2: u32 = 2;

@@ -90,7 +90,7 @@ impl Server {
     /// address    01 | IPv4: 4    or    04 | IPv6: 16    or    03 | length: 1 | name
     /// ```
     ///
-    /// The proxy in `tests/integration/transport/support/http_proxy.rs` checks the bytes of an example.
+    /// The proxy in `tests/testkit/src/http_proxy.rs` checks the bytes of an example.
     async fn socks(&self, socket: &mut BoxSocket, url: &PeerUrl) -> io::Result<()> {
         // The method 0 needs no login, and 2 needs a password.
         let greeting: &[u8] = if self.login.is_some() { &[5, 2, 0, 2] } else { &[5, 1, 0] };

@@ -19,7 +19,7 @@ const STALL: Duration = Duration::from_secs(1);
 const STALL_MEMORY: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Operation {
+pub(super) enum DiskWork {
     /// A durable write of this many bytes to the log.
     LogSync(usize),
     /// A read, write or sync of a database.
@@ -41,13 +41,13 @@ pub(crate) struct DiskWatch(Mutex<Activity>);
 #[derive(Debug, Default)]
 struct Activity {
     /// The operations in progress, with their start times. Each thread has at most one operation.
-    running: Vec<(Operation, Instant)>,
+    running: Vec<(DiskWork, Instant)>,
     syncs: SyncTimes,
     last_stall: Option<Instant>,
     database_error: Option<ErrorKind>,
 }
 
-impl Operation {
+impl DiskWork {
     const fn transfer_time(self) -> Duration {
         match self {
             Self::LogSync(bytes) => Duration::from_micros(bytes as u64 / BYTES_PER_MICROSECOND),
@@ -57,7 +57,7 @@ impl Operation {
 }
 
 impl DiskWatch {
-    pub(super) fn run<T>(&self, operation: Operation, work: impl FnOnce() -> T) -> T {
+    pub(super) fn run<T>(&self, operation: DiskWork, work: impl FnOnce() -> T) -> T {
         let begin = Instant::now();
         lock(&self.0).running.push((operation, begin));
         let result = work();
@@ -69,7 +69,7 @@ impl DiskWatch {
         if end - begin >= STALL + operation.transfer_time() {
             *last_stall = Some(end);
         }
-        if let Operation::LogSync(_) = operation {
+        if let DiskWork::LogSync(_) = operation {
             syncs.add(begin, end, operation.transfer_time());
         }
         result
@@ -94,7 +94,7 @@ impl DiskWatch {
         for &(operation, begin) in &lock(&self.0).running {
             let waited = (now - begin).saturating_sub(operation.transfer_time());
             waits.any = waits.any.max(waited);
-            if operation == Operation::Database {
+            if operation == DiskWork::Database {
                 waits.database = waits.database.max(waited);
             }
         }

@@ -3,7 +3,7 @@
 //! The wrappers must forward every method. Otherwise the trait's default method would run instead of
 //! the real disk's method.
 
-use super::disk_watch::{DiskWatch, Operation};
+use super::disk_watch::{DiskWatch, DiskWork};
 use raftwire_storage::disk::{Disk, DiskError, File};
 use std::io;
 use std::path::Path;
@@ -30,7 +30,7 @@ impl Watched<Arc<dyn Disk>> {
 
 impl Watched<Box<dyn raftwire_bolt::File>> {
     fn run<T>(&self, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        let result = self.watch.run(Operation::Database, work);
+        let result = self.watch.run(DiskWork::Database, work);
         result.inspect_err(|error| self.watch.set_database_error(error.kind()))
     }
 }
@@ -38,43 +38,43 @@ impl Watched<Box<dyn raftwire_bolt::File>> {
 #[deny(clippy::missing_trait_methods)]
 impl Disk for Watched<Arc<dyn Disk>> {
     fn create(&self, path: &Path) -> Result<Box<dyn File>, DiskError> {
-        Ok(self.wrap(self.watch.run(Operation::Other, || self.inner.create(path))?))
+        Ok(self.wrap(self.watch.run(DiskWork::Other, || self.inner.create(path))?))
     }
 
     fn open(&self, path: &Path) -> Result<Box<dyn File>, DiskError> {
-        Ok(self.wrap(self.watch.run(Operation::Other, || self.inner.open(path))?))
+        Ok(self.wrap(self.watch.run(DiskWork::Other, || self.inner.open(path))?))
     }
 
     fn open_to_read(&self, path: &Path) -> Result<Box<dyn File>, DiskError> {
-        Ok(self.wrap(self.watch.run(Operation::Other, || self.inner.open_to_read(path))?))
+        Ok(self.wrap(self.watch.run(DiskWork::Other, || self.inner.open_to_read(path))?))
     }
 
     fn open_database(&self, path: &Path) -> Result<Box<dyn raftwire_bolt::File>, DiskError> {
-        Ok(self.wrap(self.watch.run(Operation::Other, || self.inner.open_database(path))?))
+        Ok(self.wrap(self.watch.run(DiskWork::Other, || self.inner.open_database(path))?))
     }
 
     fn list(&self, dir: &Path) -> Result<Vec<String>, DiskError> {
-        self.watch.run(Operation::Other, || self.inner.list(dir))
+        self.watch.run(DiskWork::Other, || self.inner.list(dir))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<(), DiskError> {
-        self.watch.run(Operation::Other, || self.inner.rename(from, to))
+        self.watch.run(DiskWork::Other, || self.inner.rename(from, to))
     }
 
     fn remove(&self, path: &Path) -> Result<(), DiskError> {
-        self.watch.run(Operation::Other, || self.inner.remove(path))
+        self.watch.run(DiskWork::Other, || self.inner.remove(path))
     }
 
     fn remove_if_exists(&self, path: &Path) -> Result<(), DiskError> {
-        self.watch.run(Operation::Other, || self.inner.remove_if_exists(path))
+        self.watch.run(DiskWork::Other, || self.inner.remove_if_exists(path))
     }
 
     fn create_dir(&self, path: &Path) -> Result<(), DiskError> {
-        self.watch.run(Operation::Other, || self.inner.create_dir(path))
+        self.watch.run(DiskWork::Other, || self.inner.create_dir(path))
     }
 
     fn remove_dir_all(&self, path: &Path) -> Result<(), DiskError> {
-        self.watch.run(Operation::Other, || self.inner.remove_dir_all(path))
+        self.watch.run(DiskWork::Other, || self.inner.remove_dir_all(path))
     }
 
     fn free_bytes(&self, dir: &Path) -> Option<u64> {
@@ -82,7 +82,7 @@ impl Disk for Watched<Arc<dyn Disk>> {
     }
 
     fn sync_dir(&self, path: &Path) -> Result<(), DiskError> {
-        self.watch.run(Operation::Other, || self.inner.sync_dir(path))
+        self.watch.run(DiskWork::Other, || self.inner.sync_dir(path))
     }
 }
 
@@ -105,24 +105,24 @@ impl File for Watched<Box<dyn File>> {
     }
 
     fn write_at(&mut self, bytes: &[u8], offset: u64) -> Result<(), DiskError> {
-        self.watch.run(Operation::Other, || self.inner.write_at(bytes, offset))
+        self.watch.run(DiskWork::Other, || self.inner.write_at(bytes, offset))
     }
 
     fn write_durably_at(&mut self, bytes: &[u8], offset: u64) -> Result<(), DiskError> {
         self.watch
-            .run(Operation::LogSync(bytes.len()), || self.inner.write_durably_at(bytes, offset))
+            .run(DiskWork::LogSync(bytes.len()), || self.inner.write_durably_at(bytes, offset))
     }
 
     fn sync(&mut self) -> Result<(), DiskError> {
-        self.watch.run(Operation::Other, || self.inner.sync())
+        self.watch.run(DiskWork::Other, || self.inner.sync())
     }
 
     fn truncate(&mut self, length: u64) -> Result<(), DiskError> {
-        self.watch.run(Operation::Other, || self.inner.truncate(length))
+        self.watch.run(DiskWork::Other, || self.inner.truncate(length))
     }
 
     fn allocate(&mut self, length: u64) -> Result<(), DiskError> {
-        self.watch.run(Operation::Other, || self.inner.allocate(length))
+        self.watch.run(DiskWork::Other, || self.inner.allocate(length))
     }
 
     fn has_no_name(&self) -> bool {
