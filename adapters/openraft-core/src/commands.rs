@@ -1,10 +1,10 @@
 //! Commands that keep their encoding, so that the log and all followers get the same bytes.
 
-use crate::error::{Error, ErrorKind};
+use crate::error::Error;
 use crate::format::{BoxError, Coder, Format, FormatError, Raw};
+use crate::forwarder::Packing;
 use bytes::Bytes;
 use prost::encoding::{decode_varint, encode_varint, encoded_len_varint};
-use std::any::type_name;
 use std::marker::PhantomData;
 use std::{fmt, io};
 
@@ -33,9 +33,6 @@ use std::{fmt, io};
 /// ```
 ///
 /// Give the network the format [`Raw`], which passes the bytes on as they are.
-///
-/// If `R` in openraft's types is a `Vec`, a `Forwarder` checks that it has one response for each command.
-/// Otherwise the write fails, although it was applied.
 ///
 /// With the feature `serde`, a log can store this type as a string of bytes. Each command is its length as a protobuf varint, and
 /// then its encoding. So that log depends on `F`, and `T` must stay able to decode all commands in it.
@@ -76,11 +73,24 @@ impl<T, F: Format<T>> Commands<T, F> {
 }
 
 impl<T, F> Commands<T, F> {
+    /// Returns a [`Packing`] to pass to `Forwarder::set_packing`.
+    ///
+    /// The state machine must return one response for each command. Otherwise the write fails, although it was applied.
+    /// Only writes with exactly one command are packed. Any other write gets its own entry.
+    #[must_use]
+    pub const fn packing<R>() -> Packing<Self, Vec<R>> {
+        let unpack = |all: Vec<R>, _| all.into_iter().map(|response| vec![response]).collect();
+        let mut packing = Packing::new(Self::from_iter, unpack);
+        packing.takes = Self::has_one;
+        packing.lengths = Some((|commands| commands.encodings().count(), Vec::len));
+        packing
+    }
+
     const fn of(bytes: Bytes) -> Self {
         Self { bytes, types: PhantomData }
     }
 
-    pub(crate) fn has_one(&self) -> bool {
+    fn has_one(&self) -> bool {
         let mut rest = &self.bytes[..];
         decode_varint(&mut rest).is_ok_and(|length| length == rest.len() as u64)
     }
@@ -103,7 +113,6 @@ impl<T, F> Commands<T, F> {
 }
 
 impl<T, F: Format<T>> Format<Commands<T, F>> for Raw {
-    const LENGTH: Option<fn(&Commands<T, F>) -> usize> = Some(|it| it.encodings().count());
     const SHARE: Option<fn(&Commands<T, F>) -> Commands<T, F>> = Some(Commands::clone);
 
     fn encode(commands: &Commands<T, F>) -> Result<Bytes, BoxError> {
@@ -117,49 +126,6 @@ impl<T, F: Format<T>> Format<Commands<T, F>> for Raw {
     }
 }
 
-/// Checks that a write of [`Commands`] gets one response for each command.
-pub(crate) struct ResponseCheck<R> {
-    expected: usize,
-    count: fn(&R) -> usize,
-}
-
-impl<R> ResponseCheck<R> {
-    /// Returns whether writes of type `D` need the check: `D` is [`Commands`], and `R` is a `Vec`.
-    pub(crate) fn is_needed<D>() -> bool {
-        // `TypeId` cannot compare two types without their parameters.
-        fn outer<T>() -> Option<&'static str> {
-            type_name::<T>().split('<').next()
-        }
-        outer::<D>() == outer::<Commands<(), ()>>() && outer::<R>() == outer::<Vec<()>>()
-    }
-
-    /// Counts the commands of a write. Fails if one of the two formats cannot count.
-    pub(crate) fn new<D>(
-        write: &D,
-        commands: &Coder<D>,
-        responses: &Coder<R>,
-    ) -> Result<Self, Error> {
-        let reason = "cannot count the commands and their responses: \
-                      take the format Serde or Postcard, or set Format::LENGTH in your own";
-        let (length, count) = (commands.length.zip(responses.length))
-            .ok_or_else(|| Error::local(ErrorKind::Invalid, reason))?;
-        Ok(Self { expected: length(write), count })
-    }
-
-    /// `index` is that of the write's entry.
-    pub(crate) fn run(&self, index: u64, responses: &R) -> Result<(), Error> {
-        let (expected, found) = (self.expected, (self.count)(responses));
-        if found == expected {
-            return Ok(());
-        }
-        let reason = format_args!(
-            "the leader's state machine has returned {found} responses for {expected} commands: \
-             return one for each command"
-        );
-        Err(Error::of_entry(index, reason))
-    }
-}
-
 /// Joins commands, so that they share one entry. It does not encode or check them again.
 impl<T, F> FromIterator<Self> for Commands<T, F> {
     fn from_iter<I: IntoIterator<Item = Self>>(all: I) -> Self {
@@ -170,9 +136,6 @@ impl<T, F> FromIterator<Self> for Commands<T, F> {
 #[cfg(feature = "serde")]
 impl<T, F> serde::Serialize for Commands<T, F> {
     fn serialize<S: serde::Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        if crate::format::asks_for_length::<S>() {
-            return out.collect_seq(self.encodings().map(drop));
-        }
         self.bytes.serialize(out)
     }
 }
@@ -217,6 +180,7 @@ impl<T, F> fmt::Debug for Commands<T, F> {
 #[cfg(feature = "serde")]
 mod tests {
     use super::*;
+    use crate::error::ErrorKind;
     use crate::format::Serde;
     use serde::{Deserialize, Serialize};
 
@@ -235,22 +199,6 @@ mod tests {
         assert_eq!(Serde::save(&commands).unwrap(), stored);
         assert_eq!(Serde::load::<Texts>(&stored).unwrap(), commands);
         assert_eq!(format!("{commands:?}"), "Commands(6 bytes)");
-    }
-
-    #[test]
-    #[cfg(feature = "postcard")]
-    fn the_ready_made_formats_count_commands_and_responses() {
-        fn counts<F: Format<Texts>, G: Format<Vec<u8>>>() -> [usize; 2] {
-            [F::LENGTH.unwrap()(&texts(&["ab", "", "c"])), G::LENGTH.unwrap()(&vec![7; 300])]
-        }
-        use crate::format::Postcard;
-        assert_eq!(
-            [counts::<Raw, Serde>(), counts::<Serde, Postcard>(), counts::<Postcard, Raw>()],
-            [[3, 300]; 3]
-        );
-        assert!(ResponseCheck::<Vec<String>>::is_needed::<Texts>());
-        assert!(!ResponseCheck::<Option<Vec<u8>>>::is_needed::<Texts>());
-        assert!(!ResponseCheck::<Vec<String>>::is_needed::<Vec<Texts>>());
     }
 
     #[test]

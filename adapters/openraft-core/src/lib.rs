@@ -18,8 +18,8 @@
 //! | `host` | the port, the addresses and the calls that all groups of a process share |
 //! | `group` | one raft on one host, and the requests that it receives |
 //! | `client` | the requests that a raft sends to one other node |
-//! | `commands` | an entry's data that keeps its encoding |
 //! | `forwarder` | sends writes and reads to the leader |
+//! | `commands` | an entry's data that keeps its encoding |
 //! | `allocator` | tunes glibc for the size of a request |
 //! | `v09` | implements the traits of openraft 0.9, with the feature `openraft-09` |
 //! | `v010` | implements the traits of openraft 0.10, with the feature `openraft-010` |

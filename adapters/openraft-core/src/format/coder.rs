@@ -8,7 +8,6 @@ use bytes::{Bytes, BytesMut};
 pub(crate) struct Coder<T> {
     pub(crate) encode: fn(&T) -> Result<Bytes, BoxError>,
     pub(crate) decode: fn(Bytes) -> Result<T, BoxError>,
-    pub(crate) length: Option<fn(&T) -> usize>,
     pub(crate) write: Option<Write<T>>,
     pub(crate) check: Option<Check<T>>,
     pub(crate) share: Option<fn(&T) -> T>,
@@ -20,7 +19,6 @@ impl<T> Coder<T> {
         Self {
             encode: |value| F::encode(value).map_err(FormatError::of_format::<F, T>),
             decode: |bytes| F::decode(bytes).map_err(FormatError::of_format::<F, T>),
-            length: F::LENGTH,
             write: F::WRITE,
             check: F::CHECK,
             share: F::SHARE,

@@ -28,6 +28,4 @@ pub use serde_format::Serde;
 pub(crate) use spares::{CommandEncoder, SPARES};
 #[cfg(feature = "__fuzzing")]
 pub use tagged::fuzzing::TARGETS;
-#[cfg(feature = "serde")]
-pub(crate) use tagged::length::asks_for_length;
 pub use traits::{BoxError, Format, RoundTrip};

@@ -36,19 +36,7 @@ impl Format<Bytes> for Raw {
     }
 }
 
-impl Format<Vec<u8>> for Raw {
-    const LENGTH: Option<fn(&Vec<u8>) -> usize> = Some(Vec::len);
-    const ALWAYS_DECODES: bool = true;
-
-    fn encode(value: &Vec<u8>) -> Result<Bytes, BoxError> {
-        Ok(value.clone().into())
-    }
-
-    fn decode(bytes: Bytes) -> Result<Vec<u8>, BoxError> {
-        Ok(bytes.to_vec())
-    }
-}
-
+raw!(Vec<u8>: |value| value.clone().into(), |bytes| bytes.to_vec());
 raw!(String: |value| value.clone().into(), |bytes| str::from_utf8(&bytes)?.to_owned());
 raw!((): |_value| Bytes::new(), |bytes| bytes.is_empty().ok_or_else(|| FormatError::new("expected no bytes"))?);
 // Decimal digits are the same for all sizes of integers.

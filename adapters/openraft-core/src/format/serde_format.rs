@@ -21,7 +21,6 @@ use serde::{Serialize, de::DeserializeOwned};
 pub struct Serde;
 
 impl<T: Serialize + DeserializeOwned> Format<T> for Serde {
-    const LENGTH: Option<fn(&T) -> usize> = Some(tagged::length::length);
     const WRITE: Option<Write<T>> = Some(|value, out| Ok(tagged::encode_to(value, out)?));
     const CHECK: Option<Check<T>> = Some(|value, out| Ok(tagged::check_to(value, out)?));
 

@@ -161,7 +161,6 @@ mod tests {
     const COPY: Coder<Bytes> = Coder {
         encode: |value| Ok(value.clone()),
         decode: Ok,
-        length: None,
         check: None,
         share: None,
         always_decodes: true,

@@ -18,9 +18,6 @@ pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
     note = "`network_with` encodes ids as `Raw`. For other ids, use `network_with_nodes`"
 )]
 pub trait Format<T> {
-    /// Counts the items of a `Vec`. Set it if this format encodes the responses to [`Commands`](crate::Commands).
-    const LENGTH: Option<fn(&T) -> usize> = None;
-
     /// Returns the bytes of `value`.
     ///
     /// # Errors

@@ -16,7 +16,6 @@ mod shared;
 
 pub use packing::Packing;
 
-use crate::commands::ResponseCheck;
 use crate::error::{Error, ErrorKind};
 use crate::format::Coder;
 use crate::group::local_node::LocalNode;
@@ -76,7 +75,6 @@ impl<R: Release> Forwarder<R> {
                 raft: raft.clone(),
                 restart: RestartGuard::new(),
                 responses,
-                counts_responses: ResponseCheck::<R::Response>::is_needed::<R::Command>(),
                 order: Mutex::new(WriteOrder::new()),
                 was_leader: AtomicBool::new(true),
                 wakes,
@@ -150,10 +148,10 @@ impl<R: Release> Forwarder<R> {
     pub async fn write(&self, command: R::Command) -> Result<R::WriteResponse, Error> {
         let (shared, start) = (&*self.shared, Instant::now());
         let deadline = start + self.timeout.min(TIMEOUT_MAX);
-        let LocalNode { host, codec, .. } = &*shared.local;
-        let check = || ResponseCheck::new(&command, &codec.commands, &shared.responses);
-        let check = shared.counts_responses.then(check).transpose()?;
+        let lengths = lock(&shared.packing).and_then(|packing| packing.lengths);
+        let expected = lengths.map(|(commands, responses)| (commands(&command), responses));
         let (number, alone) = {
+            let LocalNode { host, codec, .. } = &*shared.local;
             let is_own = shared.was_leader.load(Relaxed);
             let copy = is_own.then(|| codec.commands.for_own_raft(&command, host.call_bytes_max));
             let copy = copy.flatten();
@@ -175,8 +173,15 @@ impl<R: Release> Forwarder<R> {
         let ended = timeout_at(deadline, ended).await;
         cancel.1 = None;
         let (log_id, response) = self.result(ended.unwrap_or_else(|_| shared.leave(number)))?;
-        if let Some(check) = check {
-            check.run(R::split_log_id(&log_id).1, &response)?;
+        if let Some((commands, responses)) = expected
+            && responses(&response) != commands
+        {
+            let reason = format!(
+                "the leader's state machine has returned {} responses for {commands} commands: \
+                 return one for each command",
+                responses(&response)
+            );
+            return Err(Error::of_entry(R::split_log_id(&log_id).1, reason));
         }
         Ok(R::write_response(log_id, response))
     }

@@ -1,6 +1,5 @@
 //! Lets the commands of a batch share entries of the log.
 
-use crate::commands::Commands;
 use std::fmt;
 
 /// The maximum total size of the commands that share one entry.
@@ -33,33 +32,27 @@ const PACKED_BYTES_MAX: usize = PACK_BYTES_MAX / 8;
 /// });
 /// ```
 ///
-/// Then pass it to `Forwarder::set_packing`. With [`Commands`], your types need no such variants.
+/// Then pass it to `Forwarder::set_packing`. With [`Commands`](crate::Commands), your types need no such variants.
 ///
 /// Apply a pack as one step. A snapshot that has the entry's log id but only some of its commands loses the others.
 pub struct Packing<C, T> {
     pub(super) pack: fn(Vec<C>) -> C,
     pub(super) unpack: fn(T, usize) -> Vec<T>,
     /// Whether a command may join a pack.
-    pub(super) takes: fn(&C) -> bool,
+    pub(crate) takes: fn(&C) -> bool,
+    /// Counts commands and responses, if both are lists. Their lengths must then agree, also outside a pack.
+    pub(crate) lengths: Option<Lengths<C, T>>,
 }
+
+/// The functions that count the commands of a write, and its responses.
+type Lengths<C, T> = (fn(&C) -> usize, fn(&T) -> usize);
 
 impl<C, T> Packing<C, T> {
     /// `pack` makes one command of two or more. `unpack` gets the response to that command and their number.
     /// It must return one response per command, in order. Otherwise the callers get an error, although their commands were applied.
     #[must_use]
     pub const fn new(pack: fn(Vec<C>) -> C, unpack: fn(T, usize) -> Vec<T>) -> Self {
-        Self { pack, unpack, takes: |_| true }
-    }
-}
-
-impl<T, F> Commands<T, F> {
-    /// Returns a [`Packing`] to pass to `Forwarder::set_packing`.
-    ///
-    /// Only writes with exactly one command are packed. Any other write gets its own entry.
-    #[must_use]
-    pub const fn packing<R>() -> Packing<Self, Vec<R>> {
-        let unpack = |all: Vec<R>, _| all.into_iter().map(|response| vec![response]).collect();
-        Packing { pack: Self::from_iter, unpack, takes: Self::has_one }
+        Self { pack, unpack, takes: |_| true, lengths: None }
     }
 }
 

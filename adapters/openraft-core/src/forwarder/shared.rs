@@ -33,8 +33,6 @@ pub(super) struct Shared<R: Release> {
     pub(super) raft: Arc<dyn LocalRaft<R>>,
     pub(super) restart: RestartGuard<R>,
     pub(super) responses: Coder<R::Response>,
-    /// Whether each write is a list of commands, and must get as many responses.
-    pub(super) counts_responses: bool,
     pub(super) order: Mutex<WriteOrder<R>>,
     /// Whether this node was the leader at its last write.
     ///

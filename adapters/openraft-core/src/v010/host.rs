@@ -21,7 +21,6 @@ impl Host {
     #[must_use]
     pub fn network<C: TypeConfig, D: SnapshotData>(&self, group: GroupId) -> Network<C, D> {
         let commands = Coder {
-            length: None,
             write: None,
             check: None,
             share: Some(|command: &C::D| command.as_ref().clone().into()),

@@ -155,7 +155,6 @@ impl<M: RaftMembership + OwnType> MembershipParts for M {
         always_decodes: true,
         encode: |members| Coder::of::<M::Format>().encode_checked(&members.membership),
         decode: |bytes| (Coder::<M>::of::<M::Format>().decode)(bytes).map(Members::new),
-        length: None,
         write: None,
         check: None,
     });

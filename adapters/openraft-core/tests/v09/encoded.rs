@@ -64,11 +64,8 @@ impl Applies<Entry<Types>> for Numbers {
     }
 }
 
-/// Starts three nodes with these formats for commands and responses. The first one leads.
-async fn three(
-    commands: impl Format<Commands<u64, Counted>> + Copy,
-    responses: impl Format<Vec<u64>> + Copy,
-) -> Vec<(Raft<Types>, Forwarder<Types>, Machine<Types, Numbers>)> {
+/// Starts three nodes that pack their commands. The first one leads.
+async fn three() -> Vec<(Raft<Types>, Forwarder<Types>, Machine<Types, Numbers>)> {
     let (hosts, mut nodes) = ([0, 1, 2].map(host), Vec::new());
     for (id, host) in (0..).zip(&hosts) {
         let config = Config {
@@ -77,13 +74,13 @@ async fn three(
             election_timeout_max: 61_000,
             ..Config::default()
         };
-        let (network, store) =
-            (host.network_with(GroupId(0), commands), Machine::<Types, Numbers>::default());
+        let (network, store) = (host.network(GroupId(0)), Machine::<Types, Numbers>::default());
         let raft =
             Raft::new(id, Arc::new(config), network.clone(), MemoryLog::new(), store.clone());
         let raft = raft.await.unwrap();
         network.serve(&raft);
-        let forwarder = network.forwarder(&raft, responses).with_timeout(MINUTE);
+        let forwarder = network.forwarder(&raft, Serde).with_timeout(MINUTE);
+        forwarder.set_packing(Some(Commands::packing()));
         nodes.push((raft, forwarder, store));
     }
     let members = (0..).zip(hosts.iter().map(|host| BasicNode::new(host.url())));
@@ -95,51 +92,22 @@ async fn three(
 }
 
 #[tokio::test]
-async fn a_wrong_number_of_responses_fails_a_write_with_and_without_packing() {
-    let packed = three(Raw, Serde).await;
-    packed[0].1.set_packing(Some(Commands::packing()));
-    for nodes in [packed, three(Raw, Serde).await, three(Serde, Serde).await] {
-        for (_, forwarder, _) in &nodes[..2] {
-            let write = |numbers: &[u64]| {
-                forwarder.write(numbers.iter().map(|it| Commands::new(it).unwrap()).collect())
-            };
-            assert_eq!(write(&[2, 4]).await.unwrap().data, [2, 4]);
-            for (numbers, counts) in
-                [(&[UNANSWERED][..], "0 responses for 1"), (&[UNANSWERED, 2], "1 responses for 2")]
-            {
-                let error = write(numbers).await.unwrap_err();
-                assert!(error.to_string().contains(counts) && error.may_have_run(), "{error}");
-                assert_eq!(error.kind(), ErrorKind::Failed);
-            }
+async fn a_wrong_number_of_responses_fails_a_write_that_has_its_own_entry() {
+    for (_, forwarder, _) in &three().await[..2] {
+        for (numbers, counts) in
+            [(&[UNANSWERED][..], "0 responses for 1"), (&[2, UNANSWERED], "1 responses for 2")]
+        {
+            let commands = numbers.iter().map(|it| Commands::new(it).unwrap()).collect();
+            let error = forwarder.write(commands).await.unwrap_err();
+            assert!(error.to_string().contains(counts) && error.may_have_run(), "{error}");
+            assert_eq!(error.kind(), ErrorKind::Failed);
         }
     }
-}
-
-#[tokio::test]
-async fn a_format_that_cannot_count_the_responses_lets_no_write_into_the_log() {
-    #[derive(Clone, Copy)]
-    struct Opaque;
-
-    impl Format<Vec<u64>> for Opaque {
-        fn encode(responses: &Vec<u64>) -> Result<Bytes, BoxError> {
-            Serde::encode(responses)
-        }
-
-        fn decode(bytes: Bytes) -> Result<Vec<u64>, BoxError> {
-            Serde::decode(bytes)
-        }
-    }
-
-    let nodes = three(Raw, Opaque).await;
-    let error = nodes[0].1.write(Commands::new(&UNANSWERED).unwrap()).await.unwrap_err();
-    assert!(error.to_string().contains("Format::LENGTH") && !error.may_have_run(), "{error}");
-    assert_eq!(error.kind(), ErrorKind::Invalid);
 }
 
 #[tokio::test]
 async fn a_command_is_encoded_once_also_in_a_pack_and_all_nodes_apply_the_same() {
-    let nodes = three(Raw, Serde).await;
-    nodes[0].1.set_packing(Some(Commands::packing()));
+    let nodes = three().await;
     // One write has two commands, and one has none. Both stay out of the packs.
     let numbers = |at: u64| match at {
         7 => vec![101, 103],

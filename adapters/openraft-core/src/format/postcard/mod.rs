@@ -32,7 +32,6 @@ const FREE_ITEMS: usize = 64 << 10;
 pub struct Postcard;
 
 impl<T: Serialize + DeserializeOwned> Format<T> for Postcard {
-    const LENGTH: Option<fn(&T) -> usize> = Some(tagged::length::length);
     const WRITE: Option<Write<T>> = Some(write);
     const CHECK: Option<Check<T>> = Some(check);
 

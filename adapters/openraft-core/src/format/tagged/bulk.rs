@@ -66,50 +66,46 @@ fn empty<'de, V: Visitor<'de>>(visitor: V) -> Result<V::Value> {
 /// Returns a `u8`, and fails for any other value.
 struct OnlyByte;
 
-/// Defines methods of a serializer that fail. `others` defines its types, and all required methods but `serialize_u8`.
+type Never = Impossible<u8, fmt::Error>;
+
 macro_rules! refuse {
-    (others) => {
-        type Error = fmt::Error;
-        type SerializeSeq = Impossible<Self::Ok, fmt::Error>;
-        type SerializeTuple = Self::SerializeSeq;
-        type SerializeTupleStruct = Self::SerializeSeq;
-        type SerializeTupleVariant = Self::SerializeSeq;
-        type SerializeMap = Self::SerializeSeq;
-        type SerializeStruct = Self::SerializeSeq;
-        type SerializeStructVariant = Self::SerializeSeq;
-
-        refuse! { Self::Ok:
-            serialize_bool(bool) serialize_char(char) serialize_f32(f32) serialize_f64(f64)
-            serialize_i8(i8) serialize_i16(i16) serialize_i32(i32) serialize_i64(i64)
-            serialize_u16(u16) serialize_u32(u32) serialize_u64(u64)
-            serialize_str(&str) serialize_bytes(&[u8]) serialize_none() serialize_some<T>(&T)
-            serialize_unit() serialize_unit_struct(&str) serialize_unit_variant(&str, u32, &str)
-            serialize_newtype_struct<T>(&str, &T) serialize_newtype_variant<T>(&str, u32, &str, &T)
-        }
-
-        refuse! { Self::SerializeSeq:
-            serialize_seq(Option<usize>) serialize_tuple(usize) serialize_tuple_struct(&str, usize)
-            serialize_tuple_variant(&str, u32, &str, usize) serialize_map(Option<usize>)
-            serialize_struct(&str, usize) serialize_struct_variant(&str, u32, &str, usize)
-        }
-    };
     ($result:ty: $($method:ident$(<$value:ident>)?($($argument:ty),*))*) => {$(
         fn $method$(<$value: Serialize + ?Sized>)?(self, $(_: $argument),*) -> Result<$result, fmt::Error> {
             Err(fmt::Error)
         }
     )*};
 }
-pub(super) use refuse;
 
 impl Serializer for OnlyByte {
     type Ok = u8;
+    type Error = fmt::Error;
+    type SerializeSeq = Never;
+    type SerializeTuple = Never;
+    type SerializeTupleStruct = Never;
+    type SerializeTupleVariant = Never;
+    type SerializeMap = Never;
+    type SerializeStruct = Never;
+    type SerializeStructVariant = Never;
 
     #[inline]
     fn serialize_u8(self, value: u8) -> Result<u8, fmt::Error> {
         Ok(value)
     }
 
-    refuse!(others);
+    refuse! { u8:
+        serialize_bool(bool) serialize_char(char) serialize_f32(f32) serialize_f64(f64)
+        serialize_i8(i8) serialize_i16(i16) serialize_i32(i32) serialize_i64(i64)
+        serialize_u16(u16) serialize_u32(u32) serialize_u64(u64)
+        serialize_str(&str) serialize_bytes(&[u8]) serialize_none() serialize_some<T>(&T)
+        serialize_unit() serialize_unit_struct(&str) serialize_unit_variant(&str, u32, &str)
+        serialize_newtype_struct<T>(&str, &T) serialize_newtype_variant<T>(&str, u32, &str, &T)
+    }
+
+    refuse! { Never:
+        serialize_seq(Option<usize>) serialize_tuple(usize) serialize_tuple_struct(&str, usize)
+        serialize_tuple_variant(&str, u32, &str, usize) serialize_map(Option<usize>)
+        serialize_struct(&str, usize) serialize_struct_variant(&str, u32, &str, usize)
+    }
 }
 
 #[cfg(test)]

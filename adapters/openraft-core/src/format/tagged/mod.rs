@@ -25,7 +25,6 @@ mod digest;
 mod drawn;
 #[cfg(feature = "__fuzzing")]
 pub(super) mod fuzzing;
-pub(super) mod length;
 #[deny(clippy::indexing_slicing)]
 mod missing;
 #[deny(clippy::indexing_slicing)]
