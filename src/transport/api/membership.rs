@@ -90,21 +90,25 @@ impl<M: TransportMessage> Transport<M> {
 
     /// Changes the addresses of a peer. Open streams stay open, as in etcd, where a member moves after the change.
     ///
-    /// Posted messages and snapshots that have begun still go to the old address. Open calls fail. Everything else goes
-    /// to the new addresses at once.
+    /// An open connection for calls stays too, unless `urls` is empty. Posted messages and snapshots that have begun
+    /// still go to the old address. Everything else goes to the new addresses at once.
     ///
     /// # Errors
     ///
     /// Fails if there is no such peer, or if a URL is [refused](crate::transport::Cleartext).
     pub fn update_peer(&self, peer: MemberId, urls: &[PeerUrl]) -> Result<(), TransportError> {
         self.config.check_urls(peer, urls)?;
-        self.peers.confirm_peer(peer).ok_or(TransportError::UnknownPeer)?.contact().set_urls(urls);
+        self.peers
+            .confirm_peer(peer)
+            .ok_or(TransportError::UnknownPeer)?
+            .contact()
+            .update_urls(urls);
         Ok(())
     }
 
     /// Adds a peer, or moves it if its addresses differ.
     ///
-    /// Unlike [`update_peer`](Self::update_peer), this also ends the streams with the old address. If a process
+    /// Unlike [`update_peer`](Self::update_peer), this also ends the streams and calls at the old address. If a process
     /// still runs there and [announces](crate::transport::TransportConfig::urls) that address, it gets no new stream while another
     /// one answers at the new address.
     ///

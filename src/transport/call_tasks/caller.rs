@@ -50,7 +50,15 @@ impl CallerTask {
             let mut why = ConnectionError::NoUrl.into();
             let urls = peer.contact().urls();
             for url in urls {
-                why = match peer.while_at(&url, self.carry(&context, &url)).await {
+                // The new address may be only another name for the old one. So an open link ends only if the peer moves.
+                let moves = peer.contact().moves();
+                let moved = |peer: &Peer| {
+                    let is_dialing = link.is_dialing();
+                    let contact = peer.contact();
+                    let must_end = is_dialing || contact.moves() != moves;
+                    (must_end && !contact.has_url(&url)).then_some(ConnectionError::Moved)
+                };
+                why = match peer.unless(moved, self.carry(&context, &url)).await {
                     Ok(Err(not_opened)) => not_opened,
                     Ok(Ok(error)) | Err(error) => return error.into(),
                 };

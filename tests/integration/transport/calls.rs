@@ -372,7 +372,31 @@ async fn a_call_that_has_not_left_follows_the_peer_to_its_new_address() {
         one.transport.update_peer(MemberId(2), &[url("two")]).unwrap();
         settle().await;
         assert!(!held.is_finished());
-        one.transport.update_peer(MemberId(2), &[url("next")]).unwrap();
+        one.transport.set_peer(MemberId(2), &[url("next")]).unwrap();
+        assert_eq!(failure(held).await, (ConnectionError::Moved.to_string(), true));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_open_call_outlives_another_name_for_its_peer_but_no_move() {
+    let moves: [fn(&Transport<Message>); 2] = [
+        |one| one.set_peer(MemberId(2), &[url("next")]).unwrap(),
+        |one| one.update_peer(MemberId(2), &[]).unwrap(),
+    ];
+    for move_away in moves {
+        let network = Network::default();
+        let [one, two] = [1, 2].map(|id| Member::start(id, &network));
+        let hold = Hold::on(&two);
+        for name in ["two", "alias"] {
+            network.set(&url(name), Endpoint::Member(two.transport.clone()));
+        }
+        one.transport.add_peer(MemberId(2), &[url("two")]).unwrap();
+        let held = call(&one, "hold", body(1));
+        settle().await;
+        one.transport.update_peer(MemberId(2), &[url("alias")]).unwrap();
+        settle().await;
+        assert_eq!((held.is_finished(), hold.counts()), (false, (1, 1)));
+        move_away(&one.transport);
         assert_eq!(failure(held).await, (ConnectionError::Moved.to_string(), true));
     }
 }

@@ -114,6 +114,7 @@ pub(crate) struct Effects {
 pub(crate) struct Contact {
     added: Instant,
     addresses: Addresses,
+    moves: u64,
     processes: Processes,
     old_network: OldNetwork,
     pauses: Pauses,
@@ -145,6 +146,7 @@ impl Contact {
         Self {
             added: now,
             addresses: Addresses::new(urls),
+            moves: 0,
             processes: Processes::default(),
             old_network: OldNetwork::default(),
             pauses: Pauses::new(ids, redial),
@@ -165,7 +167,14 @@ impl Contact {
 
     /// Changes the addresses. Open streams stay open.
     pub(crate) fn set_urls(&mut self, urls: &[PeerUrl]) {
+        self.moves += u64::from(!self.addresses.are(urls));
+        self.update_urls(urls);
+    }
+
+    /// Changes the addresses for the next dials. This counts as a move only if no address is left.
+    pub(crate) fn update_urls(&mut self, urls: &[PeerUrl]) {
         if self.addresses.set(urls) {
+            self.moves += u64::from(urls.is_empty());
             self.pauses.end();
             self.effects.has_changed = true;
         }
@@ -508,6 +517,11 @@ impl Contact {
 
     pub(crate) fn has_url(&self, url: &PeerUrl) -> bool {
         self.addresses.contains(url)
+    }
+
+    /// Returns a number that grows whenever a change of the addresses must end the calls at the old ones.
+    pub(crate) const fn moves(&self) -> u64 {
+        self.moves
     }
 
     /// Whether the peer has [moved](Self::move_to) away from `url`.
