@@ -70,8 +70,16 @@ impl Disk {
         })
     }
 
-    pub async fn append(&self, entries: Vec<(u64, impl Serialize)>) -> io::Result<()> {
-        let encode = |(index, entry)| Ok((index, Serde::save(&entry)?));
+    /// Stores nothing if one entry cannot be read again, because the node could not restart with that entry.
+    pub async fn append<T: Stored>(&self, entries: Vec<(u64, T)>) -> io::Result<()> {
+        let encode = |(index, entry)| {
+            let bytes = Serde::save(&entry)?;
+            decode::<T>(&bytes).map_err(|error| {
+                let advice = "restart the node, and write with the forwarder";
+                io::Error::other(format!("entry {index} cannot be read again: {error}: {advice}"))
+            })?;
+            Ok((index, bytes))
+        };
         let entries = entries.into_iter().map(encode).collect::<io::Result<Vec<_>>>()?;
         self.write(move |change| {
             let mut table = change.open_table(ENTRIES)?;

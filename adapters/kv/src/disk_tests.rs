@@ -32,7 +32,7 @@ async fn the_disk_keeps_all_that_the_network_carries() {
     for (index, command) in (0..).zip(beyond_json()) {
         // An entry and a state wrap the command.
         let wrapped = vec![(index, Some(command))];
-        disk.append(vec![(index, &wrapped)]).await.unwrap();
+        disk.append(vec![(index, wrapped.clone())]).await.unwrap();
         disk.set("snapshot", &wrapped).await.unwrap();
         assert_eq!(disk.last_entry().unwrap().as_ref(), Some(&wrapped));
         assert_eq!(disk.get("snapshot").unwrap().as_ref(), Some(&wrapped));
@@ -41,6 +41,22 @@ async fn the_disk_keeps_all_that_the_network_carries() {
             wrapped
         );
     }
+}
+
+#[tokio::test]
+async fn the_log_takes_no_entry_that_it_cannot_read() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    enum Entry {
+        Readable,
+        #[serde(skip_deserializing)]
+        Unreadable,
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let disk = Disk::open(&folder.path().join("node.redb")).await.unwrap();
+    disk.append(vec![(0, Entry::Readable)]).await.unwrap();
+    let error = disk.append(vec![(1, Entry::Readable), (2, Entry::Unreadable)]).await.unwrap_err();
+    assert!(error.to_string().contains("entry 2 cannot be read again"), "{error}");
+    assert_eq!(disk.entries::<Entry>(..).unwrap(), [Entry::Readable]);
 }
 
 #[cfg(unix)]
