@@ -14,8 +14,8 @@ use raftwire::raftpb::{Message, MessageType};
 use raftwire::tls::{Tls, TlsConfig};
 use raftwire::transport::{Driver, MessageHandler, PeerUrl, Transport, TransportConfig};
 use raftwire::{ClusterId, MemberId};
-use raftwire_testkit::CountingAllocator;
 use raftwire_testkit::process::{self, Killed};
+use raftwire_testkit::{CountingAllocator, block_until};
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -25,7 +25,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator::new();
@@ -208,21 +208,13 @@ impl FollowerProcess {
     }
 }
 
-fn wait_until(what: &str, is_so: impl Fn() -> bool) {
-    let start = Instant::now();
-    while !is_so() {
-        assert!(start.elapsed() < TIMEOUT, "{what}");
-        thread::sleep(Duration::from_millis(1));
-    }
-}
-
 /// Starts both members, and waits until all streams are open.
 fn connect(number: usize, shape: &Shape, follower: &mut FollowerProcess) -> Member<Leader> {
     let leader = Member::start(LEADER, |transport| Leader::new(transport, shape), number);
     follower.call("shape", number);
     let port = follower.call("port", leader.port.into());
     leader.add_peer(FOLLOWER, u16::try_from(port).unwrap());
-    wait_until("all streams are open", || {
+    block_until("all streams are open", || {
         let streams = leader.transport.peer(FOLLOWER).unwrap().streams;
         streams.iter().all(|stream| stream.is_outgoing_open && stream.is_incoming_open)
     });
@@ -278,7 +270,7 @@ fn exchange_heartbeats(follower: &mut FollowerProcess) {
     repeat("heartbeats", 0, follower, || {
         let start = bytes();
         // On `msgapp` a heartbeat has 6 bytes, including the framing of its chunk.
-        wait_until("50 heartbeats both ways", || {
+        block_until("50 heartbeats both ways", || {
             let passed = |(now, then): (&(u64, u64), &(u64, u64))| {
                 now.0 - then.0 >= 50 * 6 && now.1 - then.1 >= 50 * 6
             };

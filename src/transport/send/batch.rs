@@ -174,7 +174,7 @@ impl Batch {
 
     /// Appends a link heartbeat. It counts as bytes, but not as a message.
     ///
-    /// Use this only for a batch outside the lanes. A flush would wait for ever for a lane's batch that has no message.
+    /// Use this only for a batch outside the lanes. If a lane's batch had only a heartbeat, a flush would wait for ever.
     pub(crate) fn put_heartbeat(&mut self, encode: impl FnOnce(&mut WriteQueue)) {
         let before = self.buffer.len();
         encode(&mut self.buffer);

@@ -15,7 +15,7 @@
 //!
 //! This crate is internal to raftwire, and has no stable API.
 
-#![allow(clippy::missing_errors_doc, reason = "each error is one of the operating system")]
+#![allow(clippy::missing_errors_doc, reason = "the errors come from the operating system")]
 
 pub mod flags;
 pub mod leader;

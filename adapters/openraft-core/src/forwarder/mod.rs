@@ -38,6 +38,10 @@ use tokio::sync::mpsc;
 use tokio::task::unconstrained;
 use tokio::time::{Instant, timeout, timeout_at};
 
+/// A node that the others refuse cannot tell that from an election, but their logs can.
+const NO_LEADER: &str = "this node knows no leader: check that the cluster is initialized, \
+                         and read the warnings of the other nodes";
+
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A longer timeout could overflow the clock.
@@ -128,7 +132,7 @@ impl<R: Release> Forwarder<R> {
             return Ok(leader);
         }
         let leader = timeout(self.left(start), self.shared.raft.leader(None)).await;
-        let leader = leader.map_err(|_| self.timed_out("this node knows no leader"))?;
+        let leader = leader.map_err(|_| self.timed_out(NO_LEADER))?;
         leader.ok_or_else(Error::stopped)
     }
 
@@ -206,7 +210,7 @@ impl<R: Release> Forwarder<R> {
                 Some(leader) => {
                     self.timed_out(format_args!("node {leader}: it has not got the command"))
                 }
-                None => self.timed_out("this node knows no leader"),
+                None => self.timed_out(NO_LEADER),
             }),
             Outcome::Unanswered(target) => Err(self.unanswered(&target.leader)),
         }

@@ -123,7 +123,11 @@ pub(crate) enum Unban {
 
 /// Reads `HOST:PORT` or a URL.
 pub(crate) fn parse(address: &str, has_tls: bool) -> Result<PeerUrl, String> {
-    PeerUrl::from_address(address, has_tls).map_err(|error| format!("address {address:?}: {error}"))
+    PeerUrl::from_address(address, has_tls).map_err(|error| match address.rsplit_once('@') {
+        // The part before the host may have a password.
+        Some((_, host)) => format!("the address of {host:?} has a user: remove it, and the @"),
+        None => format!("address {address:?}: {error}"),
+    })
 }
 
 impl Directory {

@@ -34,7 +34,7 @@ impl<R> Host<R> {
         cluster: ClusterId,
         address: impl ToSocketAddrs,
     ) -> Result<Self, TransportError> {
-        let listener = TcpListener::bind(address)?;
+        let listener = listen_at(address)?;
         let address = listener.local_addr()?;
         let url =
             format!("http://{address}").parse().ok().filter(|_| !address.ip().is_unspecified());
@@ -52,10 +52,7 @@ impl<R> Host<R> {
     /// The address cannot be used, or a setting is invalid. An address like `0.0.0.0` needs [`HostConfig::address`].
     /// An address beyond loopback needs a secret, TLS with a CA, or [`HostConfig::trusts_network`].
     pub fn bind(config: HostConfig, address: impl ToSocketAddrs) -> io::Result<Self> {
-        let addresses: Vec<_> = address.to_socket_addrs()?.collect();
-        let listener = TcpListener::bind(&addresses[..]).map_err(|error| {
-            io::Error::new(error.kind(), format!("cannot listen at {addresses:?}: {error}"))
-        })?;
+        let listener = listen_at(address)?;
         let config = config.finish(Some(listener.local_addr()?)).map_err(invalid)?;
         Self::new(config, Some(listener)).map_err(invalid)
     }
@@ -186,6 +183,16 @@ impl<R> Host<R> {
         self.shared.transport.abort();
         self.shared.remove_all();
     }
+}
+
+fn listen_at(address: impl ToSocketAddrs) -> io::Result<TcpListener> {
+    let addresses = Vec::from_iter(address.to_socket_addrs().map_err(|error| {
+        let text = format!("cannot listen: pass HOST:PORT, without a scheme: {error}");
+        io::Error::new(error.kind(), text)
+    })?);
+    TcpListener::bind(&addresses[..]).map_err(|error| {
+        io::Error::new(error.kind(), format!("cannot listen at {addresses:?}: {error}"))
+    })
 }
 
 fn invalid(error: impl ToString) -> io::Error {

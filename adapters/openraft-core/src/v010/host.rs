@@ -34,7 +34,7 @@ impl Host {
 
     /// Returns the network of a group whose commands have a [`Format`], such as `Serde`.
     ///
-    /// The node ids must be integers or strings. In all other respects, this method works like [`network`](Self::network).
+    /// The node ids must be integers or strings. In all other respects, this method works like `network`.
     #[must_use]
     pub fn network_with<C, D: SnapshotData, F>(&self, group: GroupId, _format: F) -> Network<C, D>
     where
@@ -48,7 +48,7 @@ impl Host {
 
     /// Returns the network of a group whose commands, ids and nodes have a [`Format`].
     ///
-    /// `address` returns the `HOST:PORT` or the URL of a node's host. In all other respects, this method works like [`network`](Self::network).
+    /// `address` returns the `HOST:PORT` or the URL of a node's host. In all other respects, this method works like `network`.
     #[must_use]
     pub fn network_with_nodes<C, D: SnapshotData, F>(
         &self,

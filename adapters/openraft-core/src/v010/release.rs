@@ -12,7 +12,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
 
-/// Stands for openraft 0.10 in the parameter of a host, and with the types `C` in that of a forwarder.
+/// Selects openraft 0.10. `Host` uses `V010`, and `Forwarder` uses `V010<C>` with the application's types.
 #[derive(Clone, Debug)]
 pub struct V010<C = ()>(PhantomData<C>);
 

@@ -29,7 +29,7 @@ impl Host {
 
     /// Returns the network of a group whose commands have a [`Format`], such as `Serde`.
     ///
-    /// Its ids are integers. All else is as for [`network`](Self::network).
+    /// Its ids are integers. All else is as for `network`.
     #[must_use]
     pub fn network_with<C, F>(&self, group: GroupId, _format: F) -> Network<C>
     where
@@ -43,7 +43,7 @@ impl Host {
 
     /// Returns the network of a group whose commands, ids and nodes have a [`Format`].
     ///
-    /// `address` returns the `HOST:PORT` or the URL of a node's host. In all other respects, this method works like [`network`](Self::network).
+    /// `address` returns the `HOST:PORT` or the URL of a node's host. In all other respects, this method works like `network`.
     #[must_use]
     pub fn network_with_nodes<C, F>(
         &self,

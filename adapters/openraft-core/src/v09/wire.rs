@@ -22,7 +22,7 @@ pub(crate) type MetaOf<C> =
 pub(crate) type RpcError<C, E> =
     RPCError<<C as RaftTypeConfig>::NodeId, <C as RaftTypeConfig>::Node, E>;
 
-/// Stands for openraft 0.9 in the parameter of a host, and with the types `C` in that of a forwarder.
+/// Selects openraft 0.9. `Host` uses `V09`, and `Forwarder` uses `V09<C>` with the application's types.
 #[derive(Clone, Debug)]
 pub struct V09<C = ()>(PhantomData<C>);
 

@@ -83,6 +83,16 @@ async fn a_host_at_all_interfaces_needs_an_address() {
 }
 
 #[tokio::test]
+async fn the_error_for_a_malformed_address_says_what_to_change() {
+    let bound = Host::bind(settings(1), "127.0.0.1").unwrap_err().to_string();
+    let listened = Host::listen(1, ClusterId(7), "127.0.0.1").unwrap_err().to_string();
+    assert!(bound.contains("HOST:PORT") && listened.contains("HOST:PORT"), "{bound}, {listened}");
+    let error =
+        host(1).add_node(&2u64, "http://ann:sesame@127.0.0.1:7001").unwrap_err().to_string();
+    assert!(error.contains("has a user") && !error.contains("sesame"), "{error}");
+}
+
+#[tokio::test]
 async fn a_stopped_host_does_not_blame_the_address() {
     let [client, server] = ["client", "server"].map(host);
     client.stop().await;

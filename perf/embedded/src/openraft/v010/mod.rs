@@ -1,4 +1,6 @@
 //! The types of openraft 0.10, with commands that are bytes.
+//!
+//! `config`, `store` and most methods of `Release` are the same for 0.9, but have other types there. Change both.
 
 mod frame;
 mod others;

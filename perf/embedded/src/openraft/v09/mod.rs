@@ -1,4 +1,6 @@
 //! The types of openraft 0.9, with typed commands.
+//!
+//! `config`, `store` and most methods of `Release` are the same for 0.10, but have other types there. Change both.
 
 mod others;
 
