@@ -19,7 +19,7 @@ use super::{Choices, decode, naive};
 use crate::buf::WriteQueue;
 use crate::codec::{CodecConfig, Deviations, FrameKind, Limits, Mode, msgappv2};
 use crate::error::EncodeErrorKind;
-use crate::raftpb::Message;
+use crate::raftpb::{CONF_STATE_IDS_MAX, Message, RESPONSES_MAX};
 use bytes::Buf;
 use std::io::IoSlice;
 
@@ -59,7 +59,12 @@ fn generated(stream: Stream, session: &Session, env: &Env) {
     let unlimited = CodecConfig { limits: Limits::default(), ..config.clone() };
     let frames = naive::frames(session.format, &unlimited, &session.bytes).frames;
     let messages = frames.into_iter().map(|(_, frame)| frame.message);
-    let messages = Vec::from_iter(messages.filter(|it| !may_become_too_deep(it)));
+    // The naive decoder lacks these limits, so it returns messages that our decoder refuses.
+    let is_decodable = |message: &Message| {
+        let (responses, ids) = count_responses_and_ids(message);
+        responses <= RESPONSES_MAX && ids <= CONF_STATE_IDS_MAX && !may_become_too_deep(message)
+    };
+    let messages = Vec::from_iter(messages.filter(is_decodable));
     other_end(&mut config);
     if !session.gets(Check::Strict) && !session.gets(Check::StrictCuts) {
         config.mode = Mode::AsEtcd;
@@ -71,6 +76,17 @@ fn generated(stream: Stream, session: &Session, env: &Env) {
         let sizes = session.arrivals[0].sizes.iter().copied();
         queue_keeps_order(stream, &config, &messages, sizes.chain(std::iter::repeat(BLOCK_BYTES)));
     }
+}
+
+/// Counts the responses of a message, and the ids in its `ConfState`s, at all depths.
+fn count_responses_and_ids(message: &Message) -> (usize, usize) {
+    let ids = message.snapshot.as_ref().map_or(0, |snapshot| {
+        let state = &snapshot.metadata.conf_state;
+        let lists = [&state.voters, &state.learners, &state.voters_outgoing, &state.learners_next];
+        lists.into_iter().map(Vec::len).sum()
+    });
+    let inner = message.responses.iter().map(count_responses_and_ids);
+    inner.fold((message.responses.len(), ids), |sum, it| (sum.0 + it.0, sum.1 + it.1))
 }
 
 /// Swaps the settings of sender and receiver.
