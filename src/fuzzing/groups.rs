@@ -153,7 +153,7 @@ fn survives_encoding(
                 EncodeErrorKind::NoField { dialect, .. } => {
                     !dialect.has_vote() && (message.vote.0 != 0 || !message.responses.is_empty())
                 }
-                // The decoder accepts a message whose fields are all 0. Some dialects encode that message to no bytes, and refuse it.
+                // The decoder accepts a message whose fields are all 0. In some dialects its encoding is empty, so the encoder refuses it.
                 EncodeErrorKind::Empty => written(message, config.dialect) == Message::default(),
                 // As on the message stream, only the encoder checks the entries of a whole `MsgApp`.
                 _ => (frame.kind, message.message_type) == (FrameKind::Message, MessageType::APP),

@@ -70,7 +70,7 @@ impl Disk {
         })
     }
 
-    /// Stores nothing if one entry cannot be read again, because the node could not restart with that entry.
+    /// Appends entries. If one cannot be decoded again, this stores none of them, because that entry would prevent a restart.
     pub async fn append<T: Stored>(&self, entries: Vec<(u64, T)>) -> io::Result<()> {
         let encode = |(index, entry)| {
             let bytes = Serde::save(&entry)?;

@@ -1,4 +1,4 @@
-//! What the nodes in `openraft/` and `raft_rs/` share with the test that switches them from tonic to raftwire.
+//! Shared code for the test that switches a cluster from tonic to raftwire, and for its nodes in `openraft/` and `raft_rs/`.
 //!
 //! Each program is both releases of an application: the old one, and the one with raftwire. Its state is the list of all
 //! numbers that were written. So a lost or doubled write shows.

@@ -1,4 +1,4 @@
-//! What both programs of `docs/tutorial.md` share: the command line, and the start of the gRPC server.
+//! Shared code for both programs of `docs/tutorial.md`. It reads the command line, and starts the gRPC server.
 
 use clap::{Parser, Subcommand};
 use futures_util::Stream;

@@ -1,4 +1,4 @@
-//! What a node of raft-rs needs with the codec `protobuf`. `with_prost.rs` has the same for prost.
+//! The parts of a raft-rs node that depend on the codec `protobuf`. `with_prost.rs` has the same parts for prost.
 
 use bytes::{BufMut, Bytes};
 use protobuf::{Message as _, ProtobufEnum};

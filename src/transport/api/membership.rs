@@ -90,8 +90,8 @@ impl<M: TransportMessage> Transport<M> {
 
     /// Changes the addresses of a peer. Open streams stay open, as in etcd, where a member moves after the change.
     ///
-    /// An open connection for calls stays too, unless `urls` is empty. Posted messages and snapshots that have begun
-    /// still go to the old address. Everything else goes to the new addresses at once.
+    /// The connection that carries calls also stays open, unless `urls` is empty. If the transfer of a posted message or
+    /// a snapshot has begun, it continues at the old address. Everything else goes to the new addresses at once.
     ///
     /// # Errors
     ///

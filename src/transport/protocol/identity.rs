@@ -76,9 +76,9 @@ impl Process {
     }
 }
 
-/// The kinds of frames that not every member knows, and whether the reader of one connection does.
+/// Says which optional kinds of frames the reader of a connection can decode.
 ///
-/// The reader announces them with [`Identity::process_and_frame_headers`].
+/// The reader announces these kinds in its HTTP headers. See [`Identity::process_and_frame_headers`].
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct KnownFrames {
     pub(crate) has_short: bool,

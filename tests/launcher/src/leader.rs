@@ -1,6 +1,6 @@
 //! Decides whether the members of a cluster agree on a leader.
 
-/// What a member reports about the leader.
+/// One member's view of the leader.
 #[derive(Clone, Copy, Debug)]
 pub struct View {
     /// The id of the member itself.

@@ -7,7 +7,7 @@
 //! | [`ports`] | chooses the addresses of a new cluster |
 //! | [`flags`] | writes etcd's flags for a member |
 //! | [`process`] | starts a process, sends it signals, and ends it |
-//! | [`log`] | finds in a log that the member serves clients, or why it has ended |
+//! | [`log`] | reads from a log whether the member is ready, or why it has exited |
 //! | [`leader`] | decides whether the members agree on a leader |
 //! | [`usage`] | reads the processor time and the memory of a process |
 //!

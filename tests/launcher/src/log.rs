@@ -1,4 +1,4 @@
-//! Reads the log of a member. Quotes that log, and other texts that another program has written.
+//! Reads the log of a member, and quotes the output of other programs.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};

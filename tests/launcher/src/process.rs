@@ -18,7 +18,7 @@ const FOREIGN_VARIABLES: [&str; 3] = ["ETCD_", "RAFTWIRE_CLUSTER_VERSION", "NOTI
 
 /// Returns a command for `program` without the user's settings for other clusters.
 ///
-/// Linux kills the process when the calling thread ends, so it cannot outlive this one. The threads of a test may end
+/// Linux kills the process when the calling thread ends, so it cannot outlive its parent. The threads of a test may end
 /// before its members, so tests use the `command` of `raftwire-testkit`.
 pub fn command(program: &Path) -> Command {
     let mut command = Command::new(program);

@@ -38,7 +38,7 @@ use tokio::sync::mpsc;
 use tokio::task::unconstrained;
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// A node that the others refuse cannot tell that from an election, but their logs can.
+/// A node also has no leader if the other nodes refuse its connections. Only their logs show that.
 const NO_LEADER: &str = "this node knows no leader: check that the cluster is initialized, \
                          and read the warnings of the other nodes";
 
@@ -47,7 +47,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// A longer timeout could overflow the clock.
 const TIMEOUT_MAX: Duration = Duration::from_hours(24 * 365 * 30);
 
-/// The forwarder for the release and the types `R`. The module of each release has an alias.
+/// The forwarder. `R` selects the release of openraft and the application's types. Use the alias in your release's module.
 #[expect(private_bounds, reason = "applications use the alias of their release")]
 pub struct Forwarder<R: Release> {
     shared: Arc<Shared<R>>,

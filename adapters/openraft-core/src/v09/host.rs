@@ -29,7 +29,7 @@ impl Host {
 
     /// Returns the network of a group whose commands have a [`Format`], such as `Serde`.
     ///
-    /// Its ids are integers. All else is as for `network`.
+    /// The node ids must be integers. In all other respects, this method works like `network`.
     #[must_use]
     pub fn network_with<C, F>(&self, group: GroupId, _format: F) -> Network<C>
     where

@@ -49,7 +49,7 @@ impl SpaceWaiter {
     /// A member without a port for metrics cannot show that it waits. It gives up after [`PAUSE_MAX`], so that its
     /// service manager reports the failure, as it does for etcd.
     pub(super) async fn wait(&mut self, config: &Config) -> io::Result<()> {
-        // The port for members stays closed, because this member has nothing to tell them.
+        // The peer port stays closed, because a member that waits for disk space answers no peer.
         let ports = Ports::open_stopped(config, false).map_err(io::Error::other)?;
         let _answering = ports.answer_probes(Some(Sickness::FullDisk))?;
         let recent = self.last.filter(|(end, _)| end.elapsed() < MEMORY);

@@ -1,4 +1,4 @@
-//! The root of the test program `long`: the tests that also run for long in a release build.
+//! The root of the test program `long`: the tests that also run with long durations in a release build.
 //!
 //! They compile much faster without the other tests of `main.rs`.
 

@@ -63,7 +63,7 @@ impl<R: Release> Node for Groups<R> {
         })
     }
 
-    /// Without writers, an operation is one heartbeat interval of one group.
+    /// A run without writers counts each heartbeat interval of each group as one operation.
     fn run(&self, load: Load) -> BoxFuture<'_, Outcome<u64>> {
         Box::pin(async move {
             if load.window == 0 {

@@ -93,7 +93,7 @@ pub(crate) struct Plan {
 
 /// The rafts of a node, by their group.
 pub(crate) struct Rafts<R: Release> {
-    /// Only on raftwire does a raft have a forwarder.
+    /// A raft has a forwarder only if its network is raftwire.
     all: Vec<(R, Option<R::Forwarder>)>,
     /// This is `None` for the rival networks.
     transport: Option<Transport<Message>>,

@@ -171,7 +171,7 @@ impl Contact {
         self.update_urls(urls);
     }
 
-    /// Changes the addresses for the next dials. This counts as a move only if no address is left.
+    /// Changes the addresses for the next dials. Open calls end only if `urls` is empty.
     pub(crate) fn update_urls(&mut self, urls: &[PeerUrl]) {
         if self.addresses.set(urls) {
             self.moves += u64::from(urls.is_empty());
@@ -519,7 +519,7 @@ impl Contact {
         self.addresses.contains(url)
     }
 
-    /// Returns a number that grows whenever a change of the addresses must end the calls at the old ones.
+    /// Counts the changes of address that end the open calls at the old address.
     pub(crate) const fn moves(&self) -> u64 {
         self.moves
     }

@@ -1,6 +1,6 @@
 //! Decodes what has been read, and hands the messages to the handler: one by one, or as a batch.
 //!
-//! Both ways pass each frame to `admit`, so that is the place for a frame that raft must not get.
+//! In both cases `admit` sees each frame first. It removes the frames that the handler must not get.
 
 use super::{Delivered, Delivery};
 use crate::GroupId;

@@ -19,7 +19,7 @@ use crate::{socket, unary};
 /// The nodes of this process.
 static LOCAL: Mutex<BTreeMap<u64, Raft>> = Mutex::new(BTreeMap::new());
 
-/// Offers a node to the others: on `listener`, and within this process. Only unary calls reach more than one group.
+/// Serves the other nodes on `listener`, and within this process. Of the rival networks, only unary calls support several groups.
 pub(super) fn serve(
     id: u64,
     network: Network,
