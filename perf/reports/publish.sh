@@ -23,6 +23,7 @@ declare -A options=(
     [embed-packed]="$embed --proposers 256 --pack"
     [embed-follower]="$embed --proposers 256 --at-follower"
     [many-groups]="embed --repetitions 7 --duration 1s --many-groups 1,1000,10000"
+    [openraft-groups]="embed --repetitions 7 --duration 1s --openraft-groups 1000"
     [put]="$client --operation put --clients 1,256 $release"
     [put-1MiB]="$client --operation put --clients 4 --value-bytes 1048576 $release"
     [range]="$client --operation range --clients 256 $release"

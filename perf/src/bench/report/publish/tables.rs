@@ -1,11 +1,11 @@
 //! Defines the rows and columns of the tables in `README.md` and `docs/results.md`.
 
 use super::super::row::{
-    ALLOCATIONS, BARE_SOCKET, BUFFA, COLD_RESTART, COMPRESSING, CPU, DECODE, DECODE_COPIED, ENCODE,
-    ETCD, EVERY, FAILED, FAILOVER, FIRST_READ, GAP, JSON_HTTP, KEEP_ALIVE, KUBERNETES,
-    LAST_RELEASE, MEMORY, Measure, OPENRAFT, OPENRAFT_09, OURS, P50, P99, PACKED, PLAIN,
-    PLAIN_SOCKET, PUT, QUICK_PROTOBUF, RAFT_RS, RANGE, RATE, RESTART, ROUND_TRIPS, SLOWEST, TIME,
-    TONIC, UNARY_TONIC,
+    ALLOCATIONS, BARE_RAFT, BARE_SOCKET, BUFFA, COLD_RESTART, COMPRESSING, CPU, DECODE,
+    DECODE_COPIED, ENCODE, ETCD, EVERY, FAILED, FAILOVER, FIRST_READ, GAP, IDLE_GROUPS, JSON_HTTP,
+    KEEP_ALIVE, KUBERNETES, LAST_RELEASE, MANY_GROUPS, MEMORY, Measure, OPENRAFT, OPENRAFT_09,
+    OURS, P50, P99, PACKED, PLAIN, PLAIN_SOCKET, PUT, QUICK_PROTOBUF, RAFT_RS, RANGE, RATE,
+    RESTART, ROUND_TRIPS, SLOWEST, TIME, TONIC, UNARY_TONIC,
 };
 use super::super::table::Table;
 use super::{Published, spread};
@@ -35,7 +35,7 @@ const CLIENTS: &[Line] = &[
 ];
 
 #[rustfmt::skip]
-const LAYOUTS: [Layout; 11] = [
+const LAYOUTS: [Layout; 13] = [
     ("append", "an AppEntries with 64 entries of 1 KiB", &[BUFFA, PLAIN, ETCD], &[
         ("allocations to encode it", ENCODE, "64x1KiB", &ALLOCATIONS, 1.0),
         ("allocations to decode it", DECODE_COPIED, "64x1KiB", &ALLOCATIONS, 1.0),
@@ -74,6 +74,22 @@ const LAYOUTS: [Layout; 11] = [
         ("raft-rs, 1 writer", RAFT_RS, "1 proposer", &RATE, 1e3),
         ("raft-rs, 256 writers", RAFT_RS, "256 proposers", &RATE, 1e3),
         ("the same at a follower", RAFT_RS, "256 proposers, at a follower", &RATE, 1e3),
+    ]),
+    ("groups", "groups of raft-rs", &[TONIC, BARE_RAFT], &[
+        ("1 group: 1000 commits per second", MANY_GROUPS, "1 group, 256 proposers", &RATE, 1e3),
+        ("1000 groups: the same", MANY_GROUPS, "1000 groups, 256 proposers", &RATE, 1e3),
+        ("10 000 groups: the same", MANY_GROUPS, "10000 groups, 256 proposers", &RATE, 1e3),
+        ("1 group: CPU µs for a commit", MANY_GROUPS, "1 group, 256 proposers", &CPU, 1.0),
+        ("1000 groups: the same", MANY_GROUPS, "1000 groups, 256 proposers", &CPU, 1.0),
+        ("10 000 groups: the same", MANY_GROUPS, "10000 groups, 256 proposers", &CPU, 1.0),
+        ("1000 groups: CPU µs for a tick of an idle one", IDLE_GROUPS, "1000 groups", &CPU, 1.0),
+        ("10 000 groups: the same", IDLE_GROUPS, "10000 groups", &CPU, 1.0),
+    ]),
+    ("openraft-groups", "CPU µs with 1000 groups", &[UNARY_TONIC], &[
+        ("openraft 0.9: a commit", MANY_GROUPS, "1000 groups of openraft 0.9, 256 proposers", &CPU, 1.0),
+        ("openraft 0.9: a tick of an idle group", IDLE_GROUPS, "1000 groups of openraft 0.9", &CPU, 1.0),
+        ("openraft 0.10: a commit", MANY_GROUPS, "1000 groups of openraft, 256 proposers", &CPU, 1.0),
+        ("openraft 0.10: a tick of an idle group", IDLE_GROUPS, "1000 groups of openraft", &CPU, 1.0),
     ]),
     ("headlines", "three members", &[ETCD], CLIENTS.split_at(3).0),
     ("clients", "three members", &[LAST_RELEASE, ETCD], CLIENTS),
