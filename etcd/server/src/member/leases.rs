@@ -33,6 +33,12 @@ pub(crate) fn extension(config: &NodeConfig) -> Duration {
     config.election_timeout().saturating_add(config.tick.saturating_mul(2))
 }
 
+/// Returns whether the log of `term` has a grant or a revocation of one of these leases that is not applied yet.
+pub(crate) fn have_unapplied(member: &Member, term: u64, ids: &[i64]) -> bool {
+    let unapplied = &member.node.machine().unapplied;
+    ids.iter().any(|id| unapplied.forecast(term, *id) != Forecast::Unchanged)
+}
+
 /// Renews leases. Returns the time to live of each.
 ///
 /// An unknown lease gets 0. An expired one gets [`ASK_AGAIN`], because it lives on if another member
@@ -46,7 +52,7 @@ pub(crate) async fn renew(member: &Member, ids: &[i64]) -> Result<Vec<i64>, Erro
     member.check_trusted().map_err(|_| Error::NotLeader)?;
     let node = &member.node;
     let term = node.with_status(led).ok_or(Error::NotLeader)?;
-    if ids.iter().any(|id| node.machine().unapplied.forecast(term, *id) != Forecast::Unchanged) {
+    if have_unapplied(member, term, ids) {
         // A committed entry is usually applied within a moment. A long wait would delay all later leases of the stream.
         let _ = timeout(node.config().tick, node.read_locally()).await;
     }
@@ -165,7 +171,7 @@ pub(crate) async fn time_to_live(
         ask_quorum(member, term).await?;
     }
     // A follower may have answered a write that this member has not applied yet.
-    if request.keys || node.machine().unapplied.forecast(term, id) != Forecast::Unchanged {
+    if request.keys || have_unapplied(member, term, &[id]) {
         node.read_locally().await?;
     }
     let mut keys = Vec::new();

@@ -2,7 +2,7 @@
 
 mod revoker;
 
-use crate::member::leadership::{confirm_term, led, led_term};
+use crate::member::leadership::{confirm_term, is_trusted, led, led_term};
 use crate::member::{Member, leases};
 use crate::peer::{CurrentPeers, Report};
 use raftwire::MemberId;
@@ -25,7 +25,7 @@ const ETCD_WAIT_MAX: Duration = Duration::from_secs(5);
 const BATCHES_MAX: u32 = 300;
 /// How many leases a batch revokes if no member runs etcd.
 ///
-/// Batches are large, because the leader waits for two round trips between them.
+/// Batches are large, because the leader waits for a commit between them.
 const STORM_BATCH: usize = 20_000;
 /// The batch size from which the leader collects the next batch in parallel.
 ///
@@ -79,8 +79,7 @@ async fn revoke_expired(member: &Member, others: &CurrentPeers, term: u64, revok
     for batch in 0..BATCHES_MAX {
         let pause = sleep(PERIOD);
         let expired = if next.is_empty() { take_expired(member, count_max).await } else { next };
-        // If this member was replaced before the leases expired, their clients may have renewed them elsewhere.
-        if expired.is_empty() || confirm_term(member, term).await.is_err() {
+        if expired.is_empty() || !may_revoke(member, term, &expired).await {
             break;
         }
         let has_next = expired.len() >= LONG_BATCH && batch + 1 < BATCHES_MAX;
@@ -105,6 +104,15 @@ async fn revoke_expired(member: &Member, others: &CurrentPeers, term: u64, revok
         }
         pause.await;
     }
+}
+
+/// Returns whether the leader of `term` may revoke these expired leases.
+///
+/// If it was replaced before they expired, their clients may have renewed them elsewhere. A client may also have
+/// reused an id. The leader asks a quorum only in these cases, because that waits for the whole backlog of the log.
+async fn may_revoke(member: &Member, term: u64, ids: &[i64]) -> bool {
+    (is_trusted(member, term) && !leases::have_unapplied(member, term, ids))
+        || confirm_term(member, term).await.is_ok()
 }
 
 /// Takes a few leases at a time, because renewals and raft's thread need the same lock.

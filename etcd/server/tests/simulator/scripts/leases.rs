@@ -6,7 +6,7 @@ use super::{roles, run_on_three, run_seeds};
 use crate::cluster::{Client, Host, until, within};
 use crate::machine::drive::Area;
 use crate::machine::scheduler::now;
-use crate::machine::{ms, up_to};
+use crate::machine::{ms, network, up_to};
 use crate::plan::Plan;
 use crate::scenario::operator::{await_health, move_leader, stop_all};
 use crate::scenario::outages::hang;
@@ -58,6 +58,26 @@ fn each_of_many_leases_ends_within_a_second_of_its_time() {
         renew(&mut Client::new(cluster), 1000).await.unwrap();
         // Use more leases than the 100 that the leader revokes in one batch.
         join_all((1..250).map(live)).await;
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn the_end_of_a_lease_waits_for_one_commit_and_no_read() {
+    run_on_three(4, "", async |cluster, _| {
+        let (leader, followers) = roles(cluster);
+        let client = &mut Client::at(cluster, leader.number);
+        for host in &followers {
+            network::with(|it| it.distances.insert(host.number, ms(500)));
+        }
+        sleep(ms(2000)).await;
+        let begin = now();
+        grant(client, 1, 4).await;
+        let commit = now() - begin;
+        assert!(commit >= ms(500), "{commit:?}");
+        assert_eq!(renew(client, 1).await.unwrap(), 4);
+        sleep(ms(4000) + commit + ms(250)).await;
+        assert_eq!(lease(client, 1).await.ttl, -1);
     });
 }
 
