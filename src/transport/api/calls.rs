@@ -132,7 +132,7 @@ impl<M: TransportMessage> Transport<M> {
                 }
                 CallHandler::Ordered(handler) => {
                     let calls = OpenCalls::new(bytes_max);
-                    handler(calls.open(0, (to, group), request, None));
+                    handler(vec![calls.open(0, (to, group), request, None)].drain(..));
                     let answer = poll_fn(|cx| {
                         let mut answer = Poll::Pending;
                         calls.take_ready(cx.waker(), |it| answer = Poll::Ready((it.1, it.2)));

@@ -144,10 +144,15 @@ impl<M> Transport<M> {
 #[doc(hidden)]
 impl<M: TransportMessage> Transport<M> {
     /// Sets a handler that gets its calls in the order of their arrival, in the task of their connection.
+    /// It gets the calls of one read together.
     ///
     /// The handler must not block. It may call [`Call::answer`] after it has returned.
     /// Requests of up to 2 KiB share one buffer, so a kept request keeps that buffer allocated.
-    pub fn answer_ordered_calls(&self, name: &str, handler: impl Fn(Call) + Send + Sync + 'static) {
+    pub fn answer_ordered_calls(
+        &self,
+        name: &str,
+        handler: impl Fn(std::vec::Drain<'_, Call>) + Send + Sync + 'static,
+    ) {
         self.handlers.set(name, &CallHandler::Ordered(Arc::new(handler)));
     }
 

@@ -13,7 +13,7 @@ use crate::transport::calls::room::{Backlog, CALLS_MAX, Unwritten};
 use crate::transport::calls::{Call, PeerCalls};
 use crate::transport::context::TaskContext;
 use crate::transport::peer::contact::Membership;
-use crate::transport::{BoxSocket, ConnectionError};
+use crate::transport::{BoxSocket, ConnectionError, lock};
 use bytes::{Bytes, BytesMut};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -44,6 +44,8 @@ pub(crate) async fn serve_calls<M>(
         bytes_max,
         number,
         has_request: false,
+        handler: None,
+        arrived: Vec::new(),
         ordered: OpenCalls::new(bytes_max),
         inbox: Inbox::new(bytes_max),
         outbox: Outbox::default(),
@@ -63,6 +65,10 @@ struct Callee<'a, M> {
     /// Later connections have higher numbers.
     number: u64,
     has_request: bool,
+    /// The name and the handler of the last request in this poll. The next request usually has the same.
+    handler: Option<(Arc<str>, CallHandler)>,
+    /// The ordered calls that wait for `handler`.
+    arrived: Vec<Call>,
     ordered: OpenCalls,
     inbox: Inbox<OwnedSemaphorePermit>,
     outbox: Outbox<Option<Unwritten>>,
@@ -88,9 +94,9 @@ impl<M> Callee<'_, M> {
         let peer = peers.find(self.from);
         self.collect_ordered(cx);
         // Read all received frames first. A request then does not start if its cancellation has already arrived.
-        duplex.read(cx, usize::MAX, |input| {
-            self.receive(input, peer.as_ref().map(|peer| &peer.calls))
-        })?;
+        let calls = peer.as_ref().map(|peer| &peer.calls);
+        duplex.read(cx, usize::MAX, |input| self.receive(input, calls))?;
+        self.pass_on_ordered(calls);
         if let Some(peer) = peer.filter(|_| take(&mut self.has_request)) {
             peer.record_request();
         }
@@ -113,6 +119,23 @@ impl<M> Callee<'_, M> {
         });
     }
 
+    /// Gives the ordered calls that have arrived to their handler, and forgets that handler.
+    fn pass_on_ordered(&mut self, peer: Option<&PeerCalls>) {
+        let handler = self.handler.take().filter(|_| !self.arrived.is_empty());
+        let Some((_, CallHandler::Ordered(handler))) = handler else { return };
+        let mut newest = peer.map(|it| lock(&it.newest_ordered));
+        if newest.as_deref() <= Some(&self.number) {
+            newest.iter_mut().for_each(|newest| **newest = self.number);
+            return handler(self.arrived.drain(..));
+        }
+        // The caller has left this silent connection, and its later calls may have overtaken these.
+        for (_, id) in self.arrived.drain(..).filter_map(|call| call.reply) {
+            if self.ordered.cancel(id) {
+                self.outbox.push(id, FrameHead::Answer(Status::Busy), Bytes::new(), None);
+            }
+        }
+    }
+
     /// Handles one frame. Each request that has begun gets exactly one answer or cancellation.
     fn receive(&mut self, input: &mut &[u8], peer: Option<&PeerCalls>) -> Result<(), NoFrame> {
         let room = peer.map_or(&self.context.unknown_callers, |peer| &peer.room);
@@ -125,34 +148,31 @@ impl<M> Callee<'_, M> {
                 if self.running.contains_key(&id) || self.ordered.contains(id) {
                     return Err(NoFrame::Invalid("two calls have the same id"));
                 }
+                if self.handler.as_ref().is_none_or(|(last, _)| *last != name) {
+                    self.pass_on_ordered(peer);
+                    let found = self.context.call_handlers.find(&name);
+                    self.handler = found.map(|handler| (name.clone(), handler));
+                }
                 let mut refuse = |status| {
                     self.outbox.push(id, FrameHead::Answer(status), Bytes::new(), None);
                     Ok(())
                 };
-                let Some(handler) = self.context.call_handlers.find(&name) else {
+                let Some((_, handler)) = &self.handler else {
                     return refuse(Status::NoHandler);
                 };
                 let Some((request, window)) = body else {
                     return refuse(Status::Busy);
                 };
                 self.has_request = true;
-                let handler = match handler {
-                    CallHandler::Task(handler) => handler,
-                    CallHandler::Ordered(handler) => {
-                        // The caller has left a silent connection, and its later calls may have overtaken this one.
-                        let newest =
-                            peer.map(|it| it.newest_ordered.fetch_max(self.number, SeqCst));
-                        if newest > Some(self.number) {
-                            return refuse(Status::Busy);
-                        }
-                        handler(self.ordered.open(id, (self.from, group), request, Some(window)));
-                        return Ok(());
-                    }
+                let CallHandler::Task(handler) = handler else {
+                    let call = self.ordered.open(id, (self.from, group), request, Some(window));
+                    self.arrived.push(call);
+                    return Ok(());
                 };
                 let (cancel, canceled) = oneshot::channel();
                 self.running.insert(id, Some(cancel));
                 let call = Call { from: self.from, group, request: detach(request), reply: None };
-                let answering = answer(handler, call, self.bytes_max);
+                let answering = answer(handler.clone(), call, self.bytes_max);
                 let answering = run(answering, room.backlog(name), canceled);
                 self.tasks.spawn(async move {
                     let _window = window;

@@ -15,6 +15,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::task::Poll;
+use std::vec::Drain;
 
 /// How much of a handler's error the caller gets. It need not fit the limit for answers.
 ///
@@ -37,12 +38,13 @@ pub struct Call {
 
 type Answering = Pin<Box<dyn Future<Output = Result<Bytes, Box<dyn Error + Send + Sync>>> + Send>>;
 pub(crate) type TaskHandler = Arc<dyn Fn(Call) -> Answering + Send + Sync>;
+type OrderedHandler = Arc<dyn Fn(Drain<'_, Call>) + Send + Sync>;
 
 #[derive(Clone)]
 pub(crate) enum CallHandler {
     Task(TaskHandler),
-    /// Runs in the task of the connection, and answers through the [`Call`].
-    Ordered(Arc<dyn Fn(Call) + Send + Sync>),
+    /// Takes the calls of one read, in the task of the connection. It answers through each [`Call`].
+    Ordered(OrderedHandler),
 }
 
 /// The handlers of a transport. `None` once it has stopped.

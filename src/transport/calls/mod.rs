@@ -44,7 +44,9 @@ pub(crate) struct PeerCalls {
     /// The id of the last ordered call to the peer.
     pub(crate) last_ordered: AtomicU64,
     /// The number of the peer's newest connection that has carried an ordered call.
-    pub(crate) newest_ordered: AtomicU64,
+    ///
+    /// A handler runs under this lock, so that an older connection cannot pass on calls after a newer one.
+    pub(crate) newest_ordered: Mutex<u64>,
     /// How many calls the peer has answered.
     pub(crate) answered: AtomicU64,
     /// The memory for calls from the peer.
@@ -58,7 +60,7 @@ impl PeerCalls {
             link: Mutex::default(),
             links: Mutex::default(),
             last_ordered: AtomicU64::new(0),
-            newest_ordered: AtomicU64::new(0),
+            newest_ordered: Mutex::new(0),
             answered: AtomicU64::new(0),
             room: Room::new(bytes_max),
             protected: Semaphore::new(PROTECTED_MAX),

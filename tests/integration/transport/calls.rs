@@ -217,8 +217,8 @@ async fn no_body_waits_for_a_much_longer_one() {
 #[tokio::test(start_paused = true)]
 async fn ordered_calls_keep_their_order_and_a_withdrawn_one_never_arrives() {
     let (_line, [one, two]) = Line::between_members(Some(12_500_000), |_| {});
-    two.transport.answer_ordered_calls("length", |call| {
-        call.answer(Ok(call.request.len().to_string().into()));
+    two.transport.answer_ordered_calls("length", |calls| {
+        calls.for_each(|call| call.answer(Ok(call.request.len().to_string().into())));
     });
     let (sender, mut answers) = tokio::sync::mpsc::unbounded_channel();
     let sink: Sink = Arc::new(move |token, answer| sender.send((token, answer.unwrap())).unwrap());

@@ -147,11 +147,32 @@ async fn callers_go_on_before_all_answers_are_taken_and_a_failed_write_loses_no_
 #[tokio::test(start_paused = true)]
 async fn an_ordered_call_on_an_older_connection_is_refused() {
     let member = Member::with_peer();
-    member.transport.answer_ordered_calls("echo", |call| call.answer(Ok(call.request.clone())));
+    member.transport.answer_ordered_calls("echo", |calls| {
+        calls.for_each(|call| call.answer(Ok(call.request.clone())));
+    });
     let (mut older, mut newer) = (caller_of(&member).await, caller_of(&member).await);
     assert_eq!(exchange(&mut older, &hex(ECHO)).await, hex(ECHOED));
     assert_eq!(exchange(&mut newer, &hex(ECHO)).await, hex(ECHOED));
     assert_eq!(exchange(&mut older, &hex(ECHO)).await, hex("02 0000000000000001 00000000 04"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_handler_gets_its_consecutive_ordered_calls_together() {
+    let (member, (sender, batches)) = (Member::with_peer(), std::sync::mpsc::channel());
+    for name in ["echo", "ecHo"] {
+        let sender = sender.clone();
+        member.transport.answer_ordered_calls(name, move |calls| {
+            let open = Vec::from_iter(calls.map(|call| call.is_open()));
+            sender.send((name, open)).unwrap();
+        });
+    }
+    let request = |id: u64| ECHO.replace("0000000000000001", &format!("{id:016x}"));
+    let (cancel, other) =
+        ("04 0000000000000002".into(), request(3).replace("6563686f", "6563486f"));
+    let frames = [request(1), request(2), cancel, other, request(4)].join(" ");
+    exchange(&mut caller_of(&member).await, &hex(&frames)).await;
+    let expected = [("echo", vec![true, false]), ("ecHo", vec![true]), ("echo", vec![true])];
+    assert_eq!(Vec::from_iter(batches.try_iter()), expected);
 }
 
 /// Release 0.1.6 knows no spare lanes, and ignores the offer.
@@ -160,8 +181,10 @@ async fn a_spare_lane_is_used_only_after_the_offer() {
     const OFFER: &str = "04 0000000000000000";
     for is_offered in [false, true] {
         let member = Member::with_peer();
-        member.transport.answer_ordered_calls("echo", |call| {
-            call.answer(Ok(vec![0xaa; usize::from(call.request[1]) << 10].into()));
+        member.transport.answer_ordered_calls("echo", |calls| {
+            for call in calls {
+                call.answer(Ok(vec![0xaa; usize::from(call.request[1]) << 10].into()));
+            }
         });
         let mut caller = caller_of(&member).await;
         if is_offered {

@@ -87,8 +87,9 @@ impl<R: Release> Shared<R> {
                 Err(Failure::Final(Error::of_call(&target.leader, &kind, false)))
             }
             (None, _) => {
-                let sent = self.intake.send(Request { owner: Owner::Own(number, target), copy });
-                sent.map(|()| State::Queued).map_err(|_| Failure::Final(Error::stopped()))
+                let is_queued =
+                    self.intake.add([Request { owner: Owner::Own(number, target), copy }]);
+                is_queued.then_some(State::Queued).ok_or_else(|| Failure::Final(Error::stopped()))
             }
             (Some(route), Command::Encoded(bytes)) => host
                 .transport

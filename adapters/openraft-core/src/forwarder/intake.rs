@@ -35,7 +35,7 @@ const BATCH_WRITES_MAX: usize = 1024;
 pub(super) async fn run<R: Release>(
     forwarder: Weak<Shared<R>>,
     raft: Arc<dyn LocalRaft<R>>,
-    mut queue: mpsc::UnboundedReceiver<Request<R>>,
+    mut wakes: mpsc::Receiver<()>,
 ) {
     let (forwarder, raft) = (&forwarder, &*raft);
     let (mut running, mut storing) = (FuturesUnordered::new(), FuturesUnordered::new());
@@ -46,16 +46,16 @@ pub(super) async fn run<R: Release>(
             biased;
             Some(()) = running.next() => continue,
             Some(()) = storing.next() => {}
-            first = queue.recv() => {
-                let Some(first) = first else { return };
-                waiting.push(first);
+            wake = wakes.recv() => {
+                let Some(()) = wake else { return };
                 let_others_run().await;
             }
         }
-        if !queue.is_empty() {
-            queue.recv_many(&mut waiting, BATCH_WRITES_MAX - 1).await;
-        }
         let Some(shared) = forwarder.upgrade() else { return };
+        shared.intake.take(&mut waiting, BATCH_WRITES_MAX);
+        if waiting.is_empty() {
+            continue;
+        }
         let packing = *lock(&shared.packing);
         // Only the leader gathers commands. A follower must refuse them at once, even if its disk hangs.
         let gathers = R::SYNCS_EACH_ENTRY && packing.is_some() && shared.leads();
@@ -271,9 +271,10 @@ impl<R: Release> Owners<R> {
 }
 
 impl<R: Release> Forwarded for Shared<R> {
-    fn write(&self, call: Call, open: OpenWrite) {
-        let owner = Owner::Remote(Remote { call: Some(call), _open: open });
-        let _ = self.intake.send(Request { owner, copy: None });
+    fn write(&self, calls: &mut dyn Iterator<Item = Call>, open: &OpenWrite) {
+        let owners =
+            calls.map(|call| Owner::Remote(Remote { call: Some(call), _open: open.clone() }));
+        self.intake.add(owners.map(|owner| Request { owner, copy: None }));
     }
 
     fn read(&self) -> BoxFuture<'_, Bytes> {

@@ -11,6 +11,7 @@ mod intake;
 pub(crate) mod local_raft;
 mod order;
 mod packing;
+mod queue;
 mod restart;
 mod shared;
 
@@ -26,6 +27,7 @@ use crate::wire::release::Release;
 use bytes::Bytes;
 use local_raft::LocalRaft;
 use order::{Command, Outcome, PAUSE_MAX, PAUSE_MIN, WriteOrder};
+use queue::Queue;
 use raftwire::error::Fault;
 use restart::RestartGuard;
 use shared::{Failure, Shared, detach};
@@ -71,7 +73,7 @@ impl<R: Release> Forwarder<R> {
         raft: Arc<dyn LocalRaft<R>>,
         responses: Coder<R::Response>,
     ) -> Self {
-        let ((wakes, woken), (intake, requests)) = (mpsc::channel(1), mpsc::unbounded_channel());
+        let ((wakes, woken), (intake, requests)) = (mpsc::channel(1), Queue::new());
         let shared = Arc::new_cyclic(|shared: &Weak<Shared<R>>| {
             let shared = shared.clone();
             Shared {
@@ -90,6 +92,7 @@ impl<R: Release> Forwarder<R> {
                 intake,
                 block: Mutex::default(),
                 packing: Mutex::default(),
+                counts_responses: AtomicBool::new(false),
             }
         });
         let (LocalNode { host, group, .. }, early) = (&*shared.local, shared.clone());
@@ -115,7 +118,9 @@ impl<R: Release> Forwarder<R> {
     ///
     /// **All nodes must be able to apply a pack before you call this.** The commands of a pack have the same log id.
     pub fn set_packing(&self, packing: Option<Packing<R::Command, R::Response>>) {
-        *lock(&self.shared.packing) = packing;
+        let mut current = lock(&self.shared.packing);
+        *current = packing;
+        self.shared.counts_responses.store(packing.is_some_and(|it| it.lengths.is_some()), Relaxed);
     }
 
     /// Waits until this node knows a leader, and returns it. Another node may have replaced it already.
@@ -152,7 +157,8 @@ impl<R: Release> Forwarder<R> {
     pub async fn write(&self, command: R::Command) -> Result<R::WriteResponse, Error> {
         let (shared, start) = (&*self.shared, Instant::now());
         let deadline = start + self.timeout.min(TIMEOUT_MAX);
-        let lengths = lock(&shared.packing).and_then(|packing| packing.lengths);
+        let counts_responses = shared.counts_responses.load(Relaxed);
+        let lengths = counts_responses.then(|| (*lock(&shared.packing))?.lengths).flatten();
         let expected = lengths.map(|(commands, responses)| (commands(&command), responses));
         let (number, alone) = {
             let LocalNode { host, codec, .. } = &*shared.local;

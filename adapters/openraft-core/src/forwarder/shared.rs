@@ -3,6 +3,7 @@
 use super::local_raft::LocalRaft;
 use super::order::{Checked, WriteOrder, WriteTarget};
 use super::packing::Packing;
+use super::queue::Queue;
 use super::restart::RestartGuard;
 use crate::error::{Error, ErrorKind};
 use crate::format::{BoxError, Coder};
@@ -43,10 +44,11 @@ pub(super) struct Shared<R: Release> {
     pub(super) wakes: mpsc::Sender<()>,
     /// Takes the results of the calls that carry writes.
     pub(super) sink: Sink,
-    /// The channel is unbounded, because its receiver empties it without waiting for raft.
-    pub(super) intake: mpsc::UnboundedSender<Request<R>>,
+    pub(super) intake: Queue<Request<R>>,
     pub(super) block: Mutex<BytesMut>,
     pub(super) packing: Mutex<Option<Packing<R::Command, R::Response>>>,
+    /// Whether `packing` has `lengths`. Other writes need not lock it.
+    pub(super) counts_responses: AtomicBool,
 }
 
 type Sink = Arc<dyn Fn(u64, Result<Bytes, (CallErrorKind, bool)>) + Send + Sync>;

@@ -2,6 +2,7 @@
 
 use super::calls::Calls;
 use crate::mutex::lock;
+use crate::wire::forwarded::Answer;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use raftwire::GroupId;
@@ -15,8 +16,8 @@ use tokio::task::JoinSet;
 
 /// The leader's side of a forwarder.
 pub(crate) trait Forwarded: Send + Sync {
-    /// Takes the write of another node, and answers it later. It keeps `open` until then.
-    fn write(&self, call: Call, open: OpenWrite);
+    /// Takes all these writes of another node, and answers them later. It keeps a clone of `open` until then.
+    fn write(&self, calls: &mut dyn Iterator<Item = Call>, open: &OpenWrite);
 
     fn read(&self) -> BoxFuture<'_, Bytes>;
 }
@@ -59,6 +60,21 @@ pub(crate) struct Groups {
 }
 
 impl Groups {
+    /// Passes each write to the forwarder of its group, or refuses it. Consecutive writes of a group share the look-up.
+    pub(crate) fn write(&self, calls: impl Iterator<Item = Call>) {
+        let mut calls = calls.peekable();
+        while let Some(inbox) = calls.peek().map(|call| call.group) {
+            let mut run = std::iter::from_fn(|| calls.next_if(|call| call.group == inbox));
+            match self.forwarded(inbox) {
+                Ok((forwarded, open)) => forwarded.write(&mut run, &open),
+                Err(text) => {
+                    let refusal = Answer::refused(text, false).into_bytes();
+                    run.for_each(|call| call.answer(Ok(refusal.clone())));
+                }
+            }
+        }
+    }
+
     /// Returns the forwarder of the node with this inbox, or why there is none.
     pub(crate) fn forwarded(
         &self,

@@ -99,17 +99,13 @@ impl SharedHost {
             return Err(error);
         }
         let (writers, readers) = (groups.clone(), groups.clone());
-        let refusal = |text| Answer::refused(text, false).into_bytes();
-        transport.answer_ordered_calls(WRITE, move |call| match writers.forwarded(call.group) {
-            Ok((forwarded, open)) => forwarded.write(call, open),
-            Err(text) => call.answer(Ok(refusal(text))),
-        });
+        transport.answer_ordered_calls(WRITE, move |calls| writers.write(calls));
         transport.answer_calls(READ, move |Call { group, .. }| {
             let forwarded = readers.forwarded(group).map(|(it, _)| it);
             async move {
                 Ok(match forwarded {
                     Ok(forwarded) => forwarded.read().await,
-                    Err(text) => refusal(text),
+                    Err(text) => Answer::refused(text, false).into_bytes(),
                 })
             }
         });
