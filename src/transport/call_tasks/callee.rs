@@ -25,6 +25,9 @@ use std::task::{Context, Poll, ready};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::task::JoinSet;
 
+/// Between two polls, the list of arrived calls keeps room for this many.
+const KEPT_CALLS_MAX: usize = 1024;
+
 /// Answers the calls of `from` until the connection ends. Dropping this future aborts their handlers.
 ///
 /// `bytes_max` is the limit of both members.
@@ -93,10 +96,11 @@ impl<M> Callee<'_, M> {
         }
         let peer = peers.find(self.from);
         self.collect_ordered(cx);
-        // Read all received frames first. A request then does not start if its cancellation has already arrived.
+        // Read all received frames first. A call whose cancellation has already arrived then starts no task, or is no longer open.
         let calls = peer.as_ref().map(|peer| &peer.calls);
         duplex.read(cx, usize::MAX, |input| self.receive(input, calls))?;
         self.pass_on_ordered(calls);
+        self.arrived.shrink_to(KEPT_CALLS_MAX);
         if let Some(peer) = peer.filter(|_| take(&mut self.has_request)) {
             peer.record_request();
         }
@@ -124,7 +128,7 @@ impl<M> Callee<'_, M> {
         let handler = self.handler.take().filter(|_| !self.arrived.is_empty());
         let Some((_, CallHandler::Ordered(handler))) = handler else { return };
         let mut newest = peer.map(|it| lock(&it.newest_ordered));
-        if newest.as_deref() <= Some(&self.number) {
+        if newest.as_ref().is_none_or(|newest| **newest <= self.number) {
             newest.iter_mut().for_each(|newest| **newest = self.number);
             return handler(self.arrived.drain(..));
         }

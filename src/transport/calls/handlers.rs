@@ -43,7 +43,7 @@ type OrderedHandler = Arc<dyn Fn(Drain<'_, Call>) + Send + Sync>;
 #[derive(Clone)]
 pub(crate) enum CallHandler {
     Task(TaskHandler),
-    /// Takes the calls of one read, in the task of the connection. It answers through each [`Call`].
+    /// Takes consecutive calls together, in the task of the connection. It answers through each [`Call`].
     Ordered(OrderedHandler),
 }
 

@@ -7,6 +7,7 @@
 use super::local_raft::{LocalRaft, NotWritten, Written};
 use super::order::{Checked, Command};
 use super::packing::{Packing, pack_length};
+use super::queue;
 use super::shared::{Owner, Remote, Request, Shared, catch_panic, detach};
 use crate::format::SPARES;
 use crate::host::groups::{Forwarded, OpenWrite};
@@ -24,7 +25,6 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::sync::{Arc, Weak};
 use std::task::Poll;
-use tokio::sync::mpsc;
 use tokio::task::unconstrained;
 use tokio::time::Instant;
 
@@ -35,7 +35,7 @@ const BATCH_WRITES_MAX: usize = 1024;
 pub(super) async fn run<R: Release>(
     forwarder: Weak<Shared<R>>,
     raft: Arc<dyn LocalRaft<R>>,
-    mut wakes: mpsc::Receiver<()>,
+    mut queue: queue::Receiver<Request<R>>,
 ) {
     let (forwarder, raft) = (&forwarder, &*raft);
     let (mut running, mut storing) = (FuturesUnordered::new(), FuturesUnordered::new());
@@ -46,13 +46,15 @@ pub(super) async fn run<R: Release>(
             biased;
             Some(()) = running.next() => continue,
             Some(()) = storing.next() => {}
-            wake = wakes.recv() => {
-                let Some(()) = wake else { return };
+            is_open = queue.wait() => {
+                if !is_open {
+                    return;
+                }
                 let_others_run().await;
             }
         }
         let Some(shared) = forwarder.upgrade() else { return };
-        shared.intake.take(&mut waiting, BATCH_WRITES_MAX);
+        queue.take(&mut waiting, BATCH_WRITES_MAX);
         if waiting.is_empty() {
             continue;
         }

@@ -27,7 +27,6 @@ use crate::wire::release::Release;
 use bytes::Bytes;
 use local_raft::LocalRaft;
 use order::{Command, Outcome, PAUSE_MAX, PAUSE_MIN, WriteOrder};
-use queue::Queue;
 use raftwire::error::Fault;
 use restart::RestartGuard;
 use shared::{Failure, Shared, detach};
@@ -73,7 +72,7 @@ impl<R: Release> Forwarder<R> {
         raft: Arc<dyn LocalRaft<R>>,
         responses: Coder<R::Response>,
     ) -> Self {
-        let ((wakes, woken), (intake, requests)) = (mpsc::channel(1), Queue::new());
+        let ((wakes, woken), (intake, requests)) = (mpsc::channel(1), queue::new());
         let shared = Arc::new_cyclic(|shared: &Weak<Shared<R>>| {
             let shared = shared.clone();
             Shared {

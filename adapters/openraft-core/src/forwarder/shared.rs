@@ -3,7 +3,7 @@
 use super::local_raft::LocalRaft;
 use super::order::{Checked, WriteOrder, WriteTarget};
 use super::packing::Packing;
-use super::queue::Queue;
+use super::queue;
 use super::restart::RestartGuard;
 use crate::error::{Error, ErrorKind};
 use crate::format::{BoxError, Coder};
@@ -44,7 +44,7 @@ pub(super) struct Shared<R: Release> {
     pub(super) wakes: mpsc::Sender<()>,
     /// Takes the results of the calls that carry writes.
     pub(super) sink: Sink,
-    pub(super) intake: Queue<Request<R>>,
+    pub(super) intake: queue::Sender<Request<R>>,
     pub(super) block: Mutex<BytesMut>,
     pub(super) packing: Mutex<Option<Packing<R::Command, R::Response>>>,
     /// Whether `packing` has `lengths`. Other writes need not lock it.

@@ -108,8 +108,9 @@ async fn revoke_expired(member: &Member, others: &CurrentPeers, term: u64, revok
 
 /// Returns whether the leader of `term` may revoke these expired leases.
 ///
-/// If it was replaced before they expired, their clients may have renewed them elsewhere. A client may also have
-/// reused an id. The leader asks a quorum only in these cases, because that waits for the whole backlog of the log.
+/// A leader that does not trust its quorum makes a read first, because clients may have renewed the leases at its successor.
+/// So does a leader that has not applied a grant or a revocation of one of them, because a client may have reused the id.
+/// Any other leader skips the read, which takes a round trip and waits until all committed entries are applied.
 async fn may_revoke(member: &Member, term: u64, ids: &[i64]) -> bool {
     (is_trusted(member, term) && !leases::have_unapplied(member, term, ids))
         || confirm_term(member, term).await.is_ok()

@@ -9,9 +9,9 @@ use crate::messages::LeaseRevokeRequest;
 use crate::state::{Operation, Outcome, Proposal};
 use bytes::BytesMut;
 use raftwire_consensus::{ProposeError, ProposeOptions};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
-use tokio::sync::oneshot;
+use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::time::{MissedTickBehavior, interval};
 
 /// How many more leases the leader may revoke after each [`STEP_TIME`].
@@ -33,8 +33,10 @@ type Answer = Result<(u64, Outcome), ProposeError>;
 
 #[derive(Default)]
 pub(super) struct Revoker {
-    /// For each proposed group, the number of revocations and the result channel. The oldest group is first.
-    open: VecDeque<(usize, oneshot::Receiver<Answer>)>,
+    /// For each proposed group, its leases and the result channel. The oldest group is first.
+    open: VecDeque<(Vec<i64>, oneshot::Receiver<Answer>)>,
+    /// The leases of all those groups.
+    proposed: BTreeSet<i64>,
 }
 
 impl Revoker {
@@ -67,27 +69,42 @@ impl Revoker {
 
     /// Waits until at most `count_max` revocations are in progress.
     async fn await_open(&mut self, count_max: usize) {
-        while self.open.iter().map(|(count, _)| count).sum::<usize>() > count_max
-            && let Some((_, answer)) = self.open.pop_front()
+        while self.proposed.len() > count_max
+            && let Some((_, answer)) = self.open.front_mut()
         {
             // Ignore errors. The lease then still exists, and this leader or the next one revokes it later.
             let _ = answer.await;
+            self.forget_oldest();
+        }
+    }
+
+    fn forget_oldest(&mut self) {
+        for id in self.open.pop_front().into_iter().flat_map(|(ids, _)| ids) {
+            self.proposed.remove(&id);
         }
     }
 
     fn propose(&mut self, member: &Member, term: u64, ids: &[i64]) {
-        // Skip each lease that a client has revoked meanwhile, because a new lease may have the same id.
-        let ids: Vec<_> = ids.iter().filter(|id| member.store().is_lease_reported(**id)).collect();
+        while let Some((_, answer)) = self.open.front_mut()
+            && !matches!(answer.try_recv(), Err(TryRecvError::Empty))
+        {
+            self.forget_oldest();
+        }
+        // Revoke no lease twice, because a new lease may have the same id. A client may have revoked it meanwhile, or
+        // an earlier revocation may still wait for the log.
+        let is_due = |id: &i64| member.store().is_lease_reported(*id) && self.proposed.insert(*id);
+        let ids: Vec<_> = ids.iter().copied().filter(is_due).collect();
         if ids.is_empty() {
             return;
         }
         member.counters.expired_leases.inc_by(ids.len() as u64);
         let root = &member.root();
-        let group = ids.into_iter().map(|&id| {
+        let group = ids.iter().map(|&id| {
             let revoke = Proposal::from(Operation::LeaseRevoke(LeaseRevokeRequest { id }));
             move |request, out: &mut BytesMut| revoke.encode_entry(request, root.as_ref(), out)
         });
         let options = ProposeOptions { is_urgent: false, term: Some(term) };
-        self.open.push_back((group.len(), member.node.propose_group(options, group)));
+        let answer = member.node.propose_group(options, group);
+        self.open.push_back((ids, answer));
     }
 }

@@ -81,6 +81,28 @@ fn the_end_of_a_lease_waits_for_one_commit_and_no_read() {
     });
 }
 
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn an_expiry_that_waits_for_the_log_spares_the_next_lease_with_its_id() {
+    run_seeds(2, |_| {
+        with_cluster(Plan::quiet(1), async |cluster| {
+            let [client, writer] = &mut [(); 2].map(|()| Client::new(cluster));
+            grant(client, 7, 2).await;
+            assert_eq!(renew(client, 7).await.unwrap(), 2);
+            sleep(ms(1500)).await;
+            // The store reports an expired lease again after 3 s.
+            hang(roles(cluster).0, Area::Log, ms(5000));
+            let reuse = async {
+                sleep(ms(1500)).await;
+                grant(client, 7, 60).await;
+            };
+            tokio::join!(reuse, write(writer)).1.unwrap();
+            sleep(ms(1000)).await;
+            assert_eq!(renew(client, 7).await.unwrap(), 60);
+        });
+    });
+}
+
 /// Grants the leases from 1 to `count`, each for 4 s.
 async fn grant_many(client: &mut Client, count: i64) {
     let connection = client.connect().await.unwrap();
