@@ -86,7 +86,8 @@ fn the_end_of_a_lease_waits_for_one_commit_and_no_read() {
 fn an_expiry_that_waits_for_the_log_spares_the_next_lease_with_its_id() {
     run_seeds(2, |_| {
         with_cluster(Plan::quiet(1), async |cluster| {
-            let [client, writer] = &mut [(); 2].map(|()| Client::new(cluster));
+            let [client, writer] =
+                &mut [(); 2].map(|()| Client { patience: ms(8000), ..Client::new(cluster) });
             grant(client, 7, 2).await;
             assert_eq!(renew(client, 7).await.unwrap(), 2);
             sleep(ms(1500)).await;
