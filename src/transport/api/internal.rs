@@ -144,9 +144,9 @@ impl<M> Transport<M> {
 #[doc(hidden)]
 impl<M: TransportMessage> Transport<M> {
     /// Sets a handler that gets its calls in the order of their arrival, in the task of their connection.
-    /// It gets consecutive calls together if they have arrived together. Some may be canceled already: see [`Call::is_open`].
+    /// Consecutive calls that arrive together form one batch. A batch may contain canceled calls, so check [`Call::is_open`].
     ///
-    /// The handler must not block, because it runs under a lock of the caller's peer. It may call [`Call::answer`] after it has returned.
+    /// The handler must not block, because the caller's other connections wait for it. It may call [`Call::answer`] after it has returned.
     /// Requests of up to 2 KiB share one buffer, so a kept request keeps that buffer allocated.
     pub fn answer_ordered_calls(
         &self,

@@ -25,7 +25,7 @@ use std::task::{Context, Poll, ready};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::task::JoinSet;
 
-/// Between two polls, the list of arrived calls keeps room for this many.
+/// After each poll, the list of arrived calls shrinks to this capacity.
 const KEPT_CALLS_MAX: usize = 1024;
 
 /// Answers the calls of `from` until the connection ends. Dropping this future aborts their handlers.
@@ -70,7 +70,7 @@ struct Callee<'a, M> {
     has_request: bool,
     /// The name and the handler of the last request in this poll. The next request usually has the same.
     handler: Option<(Arc<str>, CallHandler)>,
-    /// The ordered calls that wait for `handler`.
+    /// The ordered calls that were read, and not yet passed to `handler`.
     arrived: Vec<Call>,
     ordered: OpenCalls,
     inbox: Inbox<OwnedSemaphorePermit>,
@@ -96,7 +96,7 @@ impl<M> Callee<'_, M> {
         }
         let peer = peers.find(self.from);
         self.collect_ordered(cx);
-        // Read all received frames first. A call whose cancellation has already arrived then starts no task, or is no longer open.
+        // Read all received frames first, so that a cancellation takes effect before the handler sees its call.
         let calls = peer.as_ref().map(|peer| &peer.calls);
         duplex.read(cx, usize::MAX, |input| self.receive(input, calls))?;
         self.pass_on_ordered(calls);
@@ -123,7 +123,7 @@ impl<M> Callee<'_, M> {
         });
     }
 
-    /// Gives the ordered calls that have arrived to their handler, and forgets that handler.
+    /// Passes the collected ordered calls to their handler as one batch. The next request looks up its handler again.
     fn pass_on_ordered(&mut self, peer: Option<&PeerCalls>) {
         let handler = self.handler.take().filter(|_| !self.arrived.is_empty());
         let Some((_, CallHandler::Ordered(handler))) = handler else { return };
@@ -132,7 +132,7 @@ impl<M> Callee<'_, M> {
             newest.iter_mut().for_each(|newest| **newest = self.number);
             return handler(self.arrived.drain(..));
         }
-        // The caller has left this silent connection, and its later calls may have overtaken these.
+        // The caller has switched to a newer connection. Refuse these calls, because later calls may already have run.
         for (_, id) in self.arrived.drain(..).filter_map(|call| call.reply) {
             if self.ordered.cancel(id) {
                 self.outbox.push(id, FrameHead::Answer(Status::Busy), Bytes::new(), None);

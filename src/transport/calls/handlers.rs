@@ -43,7 +43,7 @@ type OrderedHandler = Arc<dyn Fn(Drain<'_, Call>) + Send + Sync>;
 #[derive(Clone)]
 pub(crate) enum CallHandler {
     Task(TaskHandler),
-    /// Takes consecutive calls together, in the task of the connection. It answers through each [`Call`].
+    /// Runs in the task of the connection, and gets a batch of calls. The handler answers through each [`Call`].
     Ordered(OrderedHandler),
 }
 

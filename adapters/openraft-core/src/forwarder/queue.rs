@@ -1,6 +1,7 @@
-//! The queue of the intake. Unlike a channel, it takes one lock for a whole batch, at both ends.
+//! Queues the writes that wait to be passed to the local raft.
 //!
-//! It has no limit, because the intake empties it without waiting for raft.
+//! Adding or taking a whole batch needs only one lock. A channel would need several atomic operations for each write.
+//! The queue has no limit, because its receiver empties it without waiting for raft.
 
 use crate::mutex::lock;
 use std::collections::VecDeque;
@@ -21,7 +22,7 @@ pub(super) fn new<T>() -> (Sender<T>, Receiver<T>) {
 }
 
 impl<T> Sender<T> {
-    /// Adds all items. If the receiver is gone, it drops them all, and returns false.
+    /// Adds all items to the queue. If the receiver is gone, this method drops the items and returns false.
     pub(super) fn add(&self, new: impl IntoIterator<Item = T>) -> bool {
         let mut guard = lock(&self.0);
         let Some(items) = &mut *guard else {
@@ -43,7 +44,7 @@ impl<T> Receiver<T> {
     /// Waits until there may be items. Returns false if there are none, and the sender is gone.
     pub(super) async fn wait(&mut self) -> bool {
         let has_items = lock(&self.0).as_ref().is_some_and(|items| !items.is_empty());
-        // An unread wake-up is for items that are already there, or already taken.
+        // Discard a pending wake-up. Otherwise the next call would return although the queue is empty.
         if has_items {
             let _ = self.1.try_recv();
         }

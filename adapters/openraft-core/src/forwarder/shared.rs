@@ -47,7 +47,7 @@ pub(super) struct Shared<R: Release> {
     pub(super) intake: queue::Sender<Request<R>>,
     pub(super) block: Mutex<BytesMut>,
     pub(super) packing: Mutex<Option<Packing<R::Command, R::Response>>>,
-    /// Whether `packing` has `lengths`. Other writes need not lock it.
+    /// Whether `packing` has `lengths`. If this is false, a write does not need to lock `packing`.
     pub(super) counts_responses: AtomicBool,
 }
 

@@ -16,7 +16,9 @@ use tokio::task::JoinSet;
 
 /// The leader's side of a forwarder.
 pub(crate) trait Forwarded: Send + Sync {
-    /// Takes all these writes of another node, and answers them later. It keeps a clone of `open` until then.
+    /// Accepts writes from another node. The method must consume all of `calls`.
+    ///
+    /// Each write holds a clone of `open` until it is answered.
     fn write(&self, calls: &mut dyn Iterator<Item = Call>, open: &OpenWrite);
 
     fn read(&self) -> BoxFuture<'_, Bytes>;
@@ -60,7 +62,7 @@ pub(crate) struct Groups {
 }
 
 impl Groups {
-    /// Passes each write to the forwarder of its group, or refuses it. Consecutive writes of a group share the look-up.
+    /// Passes each write to the forwarder of its group, or refuses it. Consecutive writes of a group need only one look-up.
     pub(crate) fn write(&self, calls: impl Iterator<Item = Call>) {
         let mut calls = calls.peekable();
         while let Some(inbox) = calls.peek().map(|call| call.group) {

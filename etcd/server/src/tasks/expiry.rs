@@ -108,9 +108,11 @@ async fn revoke_expired(member: &Member, others: &CurrentPeers, term: u64, revok
 
 /// Returns whether the leader of `term` may revoke these expired leases.
 ///
-/// A leader that does not trust its quorum makes a read first, because clients may have renewed the leases at its successor.
-/// So does a leader that has not applied a grant or a revocation of one of them, because a client may have reused the id.
-/// Any other leader skips the read, which takes a round trip and waits until all committed entries are applied.
+/// A linearizable read takes a round trip, and waits until all committed entries are applied.
+/// So the leader makes that read first in only two cases:
+///
+/// - The leader has not heard a quorum recently. Clients may have renewed the leases at a new leader.
+/// - The log has an unapplied grant or revocation for one of the leases. A client may have reused that lease's id.
 async fn may_revoke(member: &Member, term: u64, ids: &[i64]) -> bool {
     (is_trusted(member, term) && !leases::have_unapplied(member, term, ids))
         || confirm_term(member, term).await.is_ok()

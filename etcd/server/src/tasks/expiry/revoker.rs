@@ -35,7 +35,7 @@ type Answer = Result<(u64, Outcome), ProposeError>;
 pub(super) struct Revoker {
     /// For each proposed group, its leases and the result channel. The oldest group is first.
     open: VecDeque<(Vec<i64>, oneshot::Receiver<Answer>)>,
-    /// The leases of all those groups.
+    /// The ids of all leases in `open`, for a fast look-up.
     proposed: BTreeSet<i64>,
 }
 
@@ -90,8 +90,8 @@ impl Revoker {
         {
             self.forget_oldest();
         }
-        // Revoke no lease twice, because a new lease may have the same id. A client may have revoked it meanwhile, or
-        // an earlier revocation may still wait for the log.
+        // Skip a lease if a client has revoked it, or if its earlier revocation is still in progress.
+        // A second revocation could end a new lease that has the same id.
         let is_due = |id: &i64| member.store().is_lease_reported(*id) && self.proposed.insert(*id);
         let ids: Vec<_> = ids.iter().copied().filter(is_due).collect();
         if ids.is_empty() {
