@@ -133,6 +133,17 @@ fn the_scrub_finds_a_flipped_byte_that_nobody_reads() {
 }
 
 #[test]
+fn the_scrub_reads_to_the_end_of_a_large_file() {
+    // The only member compares no hashes with others, so only the scrub reads the value.
+    let cluster = Cluster::new(1, &[]).run_ours();
+    // The damage lies behind the 1 MiB that the scrub reads between two pauses.
+    cluster[1].put("account", " ".repeat(1_300_000) + RIGHT);
+    until("a commit", || places(&fs::read(file(&cluster, 1)).unwrap(), RIGHT).pop());
+    flip(&cluster);
+    cluster[1].wait_for_log("the page has changed");
+}
+
+#[test]
 fn the_majority_decides_who_differs() {
     let cluster = start(false, Program::Raftwire);
     restart_with_wrong_value(&cluster);

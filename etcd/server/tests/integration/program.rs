@@ -2,8 +2,9 @@
 
 #![cfg(unix)]
 
+use raftwire_etcd::messages::MemberIdRequest;
 use raftwire_memberkit::{
-    Cluster, ETCD_TIMING, Process, Program, Site, http_get, our_program, until_true,
+    Cluster, ETCD_TIMING, Process, Program, Site, http_get, our_program, until, until_true,
 };
 use serde_json::Value;
 use std::path::Path;
@@ -73,6 +74,22 @@ fn a_member_without_its_log_does_not_found_the_cluster_again() {
         cluster[3].fails("has already been bootstrapped");
     }
     cluster[1].stop();
+}
+
+/// After any other status, systemd would start the member again.
+#[test]
+fn a_removed_member_ends_with_the_status_0() {
+    for leads in [false, true] {
+        let cluster = Cluster::start(&["--strict-reconfig-check=false"]);
+        let id = cluster[3].ready().id();
+        cluster.lead(if leads { 3 } else { 1 });
+        let status = until("the removed member ends", || {
+            // A leader that is removed may end before it answers.
+            let _ = cluster[1].call::<()>("Cluster/MemberRemove", MemberIdRequest { id });
+            cluster[3].exit_status()
+        });
+        assert!(status.success(), "{status}, leads: {leads}");
+    }
 }
 
 #[test]

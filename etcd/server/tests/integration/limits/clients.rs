@@ -5,7 +5,7 @@ use super::{FEW_FILES, all, start_site};
 use futures_util::{StreamExt, stream};
 use prost::Message;
 use raftwire_etcd::messages::HealthCheckRequest;
-use raftwire_memberkit::{Site, put_request, txn_request, until, wait};
+use raftwire_memberkit::{Site, http_get, put_request, txn_request, until, wait};
 use raftwire_mvcc::messages::{RangeRequest, RangeResponse, Request, TxnResponse};
 use std::assert_matches;
 use std::io::{ErrorKind, Read, Write};
@@ -134,6 +134,20 @@ fn connections_beyond_the_open_files_wait() {
     waiting.set_nonblocking(false).unwrap();
     waiting.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     waiting.read_exact(&mut [0]).unwrap();
+}
+
+#[test]
+fn a_member_raises_its_limit_of_open_files_to_the_hard_one() {
+    let wrapper = ["sh", "-c", r#"ulimit -S -n 160 && ulimit -H -n 512 && exec "$@""#, "sh"];
+    let site = start_site(|site| site.wrapper = wrapper.map(Into::into).into());
+    let metrics = http_get(&site.client_address, "/metrics").1;
+    assert_eq!(metrics.lines().find_map(|line| line.strip_prefix("process_max_fds ")), Some("512"));
+
+    // The soft limit would leave only 10 places for clients.
+    let mut open: Vec<_> = (0..20).map(|_| Connection::new(&site.client_address, 65_535)).collect();
+    for connection in &mut open {
+        connection.call(RANGE, &[], &plain(&all())).message::<RangeResponse>();
+    }
 }
 
 #[test]
