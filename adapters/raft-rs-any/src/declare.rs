@@ -47,6 +47,10 @@ pub trait Drives<N>: RaftCrate {
     /// # Errors
     ///
     /// The node has ignored the message, and goes on.
+    /// A message for another replica, such as an earlier one on this host, fails with `StepPeerNotFound`.
+    ///
+    /// A proposal that was sent to this node fails with `ProposalDropped` unless the node leads. raft-rs would pass it on to the
+    /// next leader, also after it has waited in a socket for seconds. It could then replace a newer value.
     fn step(node: &mut N, message: Self::Message) -> Result<(), Self::Error>;
 
     #[doc(hidden)]
@@ -217,19 +221,24 @@ macro_rules! __declare_raft {
             impl<__S: __raft::Storage> $crate::Drives<__raft::RawNode<__S>> for $name {
                 #[inline(always)]
                 fn step(node: &mut __raft::RawNode<__S>, message: __pb::Message) -> __raft::Result<()> {
+                    // A message that the application has made for its own node has no receiver.
+                    if message.to != 0 {
+                        // raft-rs does not check this. A replica would take over the log or vote of its predecessor.
+                        if message.to != node.raft.id {
+                            return __raft::Result::Err(__raft::Error::StepPeerNotFound);
+                        }
+                        let is_proposal = message.msg_type as i32 == __pb::MessageType::MsgPropose as i32;
+                        if is_proposal && node.raft.state != __raft::StateRole::Leader {
+                            return __raft::Result::Err(__raft::Error::ProposalDropped);
+                        }
+                    }
                     $crate::__step!($($step)? [__raft, node, message])
                 }
 
                 #[inline(always)]
                 fn apply(input: $crate::Input<Self>, node: &mut __raft::RawNode<__S>) -> __raft::Result<()> {
                     match input {
-                        // raft-rs does not check this. A replica would take over the log or vote of its predecessor.
-                        $crate::Input::Message(it) if it.to() != node.raft.id => {
-                            return __raft::Result::Err(__raft::Error::StepPeerNotFound);
-                        }
-                        $crate::Input::Message(it) if it.is_proposal() && node.raft.state != __raft::StateRole::Leader => {
-                            return __raft::Result::Err(__raft::Error::ProposalDropped);
-                        }
+                        $crate::Input::Message(it) if it.to() == 0 => return __raft::Result::Err(__raft::Error::StepPeerNotFound),
                         $crate::Input::Message(it) => <Self as $crate::Drives<_>>::step(node, it.into_message())?,
                         $crate::Input::Unreachable(replica) => node.report_unreachable(replica),
                         $crate::Input::Snapshot(replica, status) => node.report_snapshot(replica, status),

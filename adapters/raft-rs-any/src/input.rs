@@ -1,7 +1,7 @@
 //! What the network passes to the application.
 
 use crate::{Drives, RaftCrate, WireMessage};
-use raftwire::raftpb::{MessageType, RaftMessage};
+use raftwire::raftpb::RaftMessage;
 use std::marker::PhantomData;
 
 /// What the network has to tell a node. All ids are those of replicas.
@@ -22,11 +22,7 @@ impl<R: RaftCrate> Input<R> {
     ///
     /// # Errors
     ///
-    /// The node has ignored the message, and goes on.
-    /// A message for another replica, such as an earlier one on this host, fails with `StepPeerNotFound`.
-    ///
-    /// A proposal fails with `ProposalDropped` unless the node leads. raft-rs would pass it on to the next leader, also after
-    /// it has waited in a socket for seconds. It could then replace a newer value.
+    /// The node has ignored the message, and goes on. [`Drives::step`] lists the cases.
     #[inline]
     pub fn apply<N>(self, node: &mut N) -> Result<(), R::Error>
     where
@@ -44,19 +40,15 @@ impl<R: RaftCrate> Input<R> {
 pub struct Received<R>(pub(crate) WireMessage, pub(crate) PhantomData<R>);
 
 impl<R: RaftCrate> Received<R> {
-    /// Returns the id of the replica that the message is for. If you call `step` yourself, compare it with the node's.
+    /// Returns the id of the replica that the message is for.
     #[must_use]
     pub fn to(&self) -> u64 {
         self.0.head().to.0
     }
 
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_proposal(&self) -> bool {
-        self.0.head().message_type == MessageType::PROP
-    }
-
     /// Returns the message of raft-rs, which no longer counts against the budget. With prost, this copies its payloads.
+    ///
+    /// Pass it to [`Drives::step`].
     #[must_use]
     #[inline]
     pub fn into_message(self) -> R::Message {

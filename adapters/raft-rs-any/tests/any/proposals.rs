@@ -1,10 +1,12 @@
 //! Forwarded proposals arrive in order, at most once, and never long after they were made.
 
 use crate::cluster::{Host, Node};
-use crate::{message, raw_node_with, three_voters};
+use crate::{Build, message, raw_node_with, three_voters};
+use raft::Error;
+use raft::eraftpb::Message;
 use raft::eraftpb::MessageType::MsgPropose;
 use raftwire::transport::PeerStats;
-use raftwire_raft_rs_any::{Input, MemberId};
+use raftwire_raft_rs_any::{Drives, Input, MemberId};
 use raftwire_testkit::links::Links;
 use raftwire_testkit::until;
 use std::time::Duration;
@@ -117,6 +119,19 @@ async fn a_deposed_leader_does_not_pass_an_old_proposal_on() {
     cluster.propose(3, b'n', 8);
     cluster.run(1000).await;
     assert_eq!(cluster.applied(3), b"n");
+}
+
+#[test]
+fn a_loop_that_steps_messages_itself_gets_the_same_checks() {
+    let mut follower = raw_node_with(&raft::Config::new(2), three_voters());
+    follower.raft.become_follower(1, 1);
+    let proposal = |to| Message { term: 0, ..message(MsgPropose, 3, to) };
+    assert_eq!(Build::step(&mut follower, proposal(2)), Err(Error::ProposalDropped));
+    assert_eq!(Build::step(&mut follower, proposal(3)), Err(Error::StepPeerNotFound));
+    assert!(follower.raft.msgs.is_empty());
+
+    Build::step(&mut follower, proposal(0)).unwrap();
+    assert_eq!(follower.raft.msgs.len(), 1, "the node forwards its own proposal");
 }
 
 #[tokio::test(start_paused = true)]
