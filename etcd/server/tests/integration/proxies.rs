@@ -2,6 +2,7 @@
 
 #![cfg(target_os = "linux")]
 
+use raftwire::tls::Tls;
 use raftwire::transport::{BoxSocket, Dial, DialFuture, PeerUrl};
 use raftwire_etcd::messages::*;
 use raftwire_memberkit::{Program, Site, lead, learner_request, tls_flags, wait};
@@ -28,10 +29,10 @@ impl Dial for Loopback {
 }
 
 fn start_proxy(mode: Mode) -> (HttpProxy, SocketAddr) {
-    start_proxy_at("127.0.0.1:0", mode)
+    start_proxy_at("127.0.0.1:0", mode, None)
 }
 
-fn start_proxy_at(address: &str, mode: Mode) -> (HttpProxy, SocketAddr) {
+fn start_proxy_at(address: &str, mode: Mode, tls: Option<Tls>) -> (HttpProxy, SocketAddr) {
     let proxy = HttpProxy::new(Loopback, mode);
     wait(async {
         let (listener, serving) = (TcpListener::bind(address).await.unwrap(), proxy.clone());
@@ -39,7 +40,13 @@ fn start_proxy_at(address: &str, mode: Mode) -> (HttpProxy, SocketAddr) {
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
                 let _ = socket.set_nodelay(true);
-                tokio::spawn(serving.clone().serve(Box::new(socket)));
+                let (serving, tls) = (serving.clone(), tls.clone());
+                tokio::spawn(async move {
+                    match tls {
+                        Some(tls) => serving.serve(Box::new(tls.accept(socket, None).await?)).await,
+                        None => serving.serve(Box::new(socket)).await,
+                    }
+                });
             }
         });
         (proxy, address)
@@ -116,7 +123,7 @@ fn members_that_only_a_proxy_reaches_work_fully() {
     let (mut sites, urls) = sites("http", HIDDEN, &variables, &[]);
     // A firewall answers each direct dial.
     for site in &sites {
-        start_proxy_at(&site.peer_address, Mode::Answers(403));
+        start_proxy_at(&site.peer_address, Mode::Answers(403), None);
     }
     works_fully(&mut sites, &urls[2], [Program::Raftwire; 3]);
     let requests = proxy.requests();
@@ -129,13 +136,17 @@ fn members_that_only_a_proxy_reaches_work_fully() {
 
 #[test]
 fn tls_between_members_passes_through_a_tunnel() {
-    let ((proxy, address), authority) = (start_proxy(Mode::Forwards), Authority::new());
+    let authority = Authority::new();
     authority.issue("member", &["0.0.0.0", "127.0.0.1"]);
     let flags = tls_flags(&authority, "peer-", "member");
-    let variables = [format!("HTTPS_PROXY=http://{LOGIN}@{address}")];
-    let (mut sites, urls) = sites("https", HIDDEN, &variables, &flags);
-    works_fully(&mut sites, &urls[2], [Program::Raftwire; 3]);
-    assert!(proxy.requests().iter().all(|it| it.starts_with("CONNECT 0.0.0.0:")));
+    let of_proxy = Tls::new(authority.issue("proxy", &["127.0.0.1"])).unwrap();
+    for (scheme, tls) in [("http", None), ("https", Some(of_proxy))] {
+        let (proxy, address) = start_proxy_at("127.0.0.1:0", Mode::Forwards, tls);
+        let variables = [format!("HTTPS_PROXY={scheme}://{LOGIN}@{address}")];
+        let (mut sites, urls) = sites("https", HIDDEN, &variables, &flags);
+        works_fully(&mut sites, &urls[2], [Program::Raftwire; 3]);
+        assert!(proxy.requests().iter().all(|it| it.starts_with("CONNECT 0.0.0.0:")));
+    }
 }
 
 #[test]

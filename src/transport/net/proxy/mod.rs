@@ -29,7 +29,8 @@ use std::sync::Arc;
 ///
 /// The variables mean what they mean to Go and etcd: a peer that has a proxy is never dialed directly.
 /// `localhost`, loopback addresses and Unix sockets never get a proxy.
-/// The URL of a proxy begins with `http`, `socks5` or `socks5h`, and may have a user and a password.
+/// The URL of a proxy begins with `http`, `https`, `socks5` or `socks5h`, and may have a user and a password.
+/// A proxy with `https` is dialed with the same TLS settings as a peer.
 ///
 /// An HTTP proxy reads the requests to a peer with `http`. Then there is no [duplex](crate::transport::TransportConfig::is_duplex), and
 /// a snapshot is one request. Peers with `https` need `CONNECT`, and so do [calls](crate::transport::Transport::call).
@@ -140,7 +141,6 @@ mod tests {
     #[test]
     fn names_an_unusable_proxy_without_its_password() {
         for (value, why) in [
-            ("https://ann:secret@a", "a proxy with https:// is not supported"),
             ("socks4://ann:secret@a", "a proxy with socks4:// is not supported"),
             ("http://ann:secret@a:b", "it is no URL"),
             ("http://ann:1/secret@a", "it is no URL"),

@@ -9,7 +9,7 @@ use std::fmt;
 
 /// A proxy. Neither `Display` nor `Debug` shows its user or its password.
 pub(super) struct Server {
-    /// Where the proxy listens. The scheme is always `http`, which means TCP to a dialer.
+    /// Where the proxy listens. The scheme is `https` if it needs TLS. Otherwise it is `http`, which means TCP to a dialer.
     pub(super) address: PeerUrl,
     pub(super) is_socks: bool,
     /// The user and the password.
@@ -22,23 +22,25 @@ impl Server {
         let is_scheme = |it: &str| it.bytes().all(|byte| byte.is_ascii_alphanumeric());
         let (scheme, rest) =
             text.split_once("://").filter(|it| is_scheme(it.0)).unwrap_or(("http", text));
-        let is_socks = match &*scheme.to_lowercase() {
-            "http" => false,
+        let (scheme, default_port, is_socks) = match &*scheme.to_lowercase() {
+            "http" => ("http", "80", false),
+            "https" => ("https", "443", false),
             // Go lets the proxy resolve the name with both.
-            "socks5" | "socks5h" => true,
+            "socks5" | "socks5h" => ("http", "1080", true),
             other => {
-                let advice = "Peers are dialed directly. Use http:// or socks5://";
+                let advice = "Peers are dialed directly. Use http://, https:// or socks5://";
                 return Err(format!("a proxy with {other:.16}:// is not supported. {advice}"));
             }
         };
-        Self::parse_authority(rest, is_socks).ok_or_else(|| {
+        let server = Self::parse_authority(rest, scheme, default_port);
+        server.map(|it| Self { is_socks, ..it }).ok_or_else(|| {
             "it is no URL of a proxy. Write http://HOST:PORT or http://USER:PASSWORD@HOST:PORT, and \
             escape special characters with %"
                 .to_owned()
         })
     }
 
-    fn parse_authority(text: &str, is_socks: bool) -> Option<Self> {
+    fn parse_authority(text: &str, scheme: &str, default_port: &str) -> Option<Self> {
         let (authority, path) = text.split_once(['/', '?', '#']).unwrap_or((text, ""));
         // The password has one of these characters. Its first part must not be logged as a port.
         if path.contains('@') || authority.is_empty() {
@@ -54,12 +56,9 @@ impl Server {
         let (host, port) =
             address.rsplit_once(':').filter(|_| !address.ends_with(']')).unwrap_or((address, ""));
         let host = if host.is_empty() { "localhost" } else { host };
-        let port = match port {
-            "" if is_socks => "1080",
-            "" => "80",
-            port => port,
-        };
-        Some(Self { address: format!("http://{host}:{port}").parse().ok()?, is_socks, login })
+        let port = if port.is_empty() { default_port } else { port };
+        let address = format!("{scheme}://{host}:{port}").parse().ok()?;
+        Some(Self { address, is_socks: false, login })
     }
 
     /// Returns the value of the header `Proxy-Authorization`.
@@ -70,8 +69,10 @@ impl Server {
 
 impl fmt::Display for Server {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let scheme = if self.is_socks { "socks5" } else { "http" };
-        write!(f, "{scheme}://{}", self.address.authority())
+        match self.is_socks {
+            true => write!(f, "socks5://{}", self.address.authority()),
+            false => write!(f, "{}", self.address),
+        }
     }
 }
 
@@ -91,6 +92,18 @@ fn unescape(text: &str) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_scheme_has_its_own_default_port() {
+        for (text, shown) in [
+            ("a", "http://a:80"),
+            ("HTTPS://ann:secret@a", "https://a:443"),
+            ("https://a:3128/", "https://a:3128"),
+            ("socks5h://a", "socks5://a:1080"),
+        ] {
+            assert_eq!(Server::parse(text).unwrap().to_string(), shown);
+        }
+    }
 
     #[test]
     fn a_percent_sign_needs_two_hex_digits() {
