@@ -16,9 +16,9 @@ use tokio::time::Instant;
 const HIDDEN_BYTES_PER_SECOND: u32 = 32 << 10;
 const HIDDEN_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// From this size on, requests wait for the node's receipts. The first one comes within the node's heartbeat period.
-const RECEIPT_BYTES_MIN: usize = 8 << 10;
-const FIRST_RECEIPT_MAX: Duration = Duration::from_secs(2);
+/// From this size on, requests wait for the node's progress reports. The first one comes within the node's heartbeat period.
+const PROGRESS_REPORT_BYTES_MIN: usize = 8 << 10;
+const FIRST_PROGRESS_REPORT_MAX: Duration = Duration::from_secs(2);
 
 /// Each timeout doubles the next one, up to this length. So a node that is always slow still succeeds.
 const DOUBLED_MAX: Duration = Duration::from_secs(5);
@@ -45,7 +45,7 @@ enum Queue {
     Until(u64),
     /// The requests have left the queue. They lie within this many bytes of the stream.
     Left(u64),
-    /// The node's receipts show that it is reading these bytes.
+    /// The node's progress reports show that it is reading these bytes.
     Arriving(u64),
 }
 
@@ -89,8 +89,8 @@ impl Deadline {
         cx: &mut Context<'_>,
     ) -> Poll<Duration> {
         let hidden = Duration::from_secs(bytes as u64) / HIDDEN_BYTES_PER_SECOND;
-        let is_large = bytes >= RECEIPT_BYTES_MIN;
-        let hidden_min = if is_large { FIRST_RECEIPT_MAX } else { Duration::ZERO };
+        let is_large = bytes >= PROGRESS_REPORT_BYTES_MIN;
+        let hidden_min = if is_large { FIRST_PROGRESS_REPORT_MAX } else { Duration::ZERO };
         let allowed = self.timeout.saturating_add(hidden.clamp(hidden_min, HIDDEN_TIME_MAX));
         loop {
             let wait = if matches!(self.queue, Queue::Left(_)) {
