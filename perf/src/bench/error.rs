@@ -44,12 +44,12 @@ impl BenchError {
 
 /// Why a run of clients is not valid.
 #[derive(Debug)]
-pub(crate) enum Fault {
+pub(crate) enum TrialError {
     Failed(String),
     Wrong(String),
 }
 
-impl Fault {
+impl TrialError {
     /// Names the contender and its load, and adds the end of the members' logs.
     pub(crate) fn of(self, contender: &str, load: &str, scratch: Option<&Scratch>) -> BenchError {
         match self {
@@ -62,19 +62,19 @@ impl Fault {
     }
 }
 
-impl From<String> for Fault {
+impl From<String> for TrialError {
     fn from(reason: String) -> Self {
         Self::Failed(reason)
     }
 }
 
-impl From<io::Error> for Fault {
+impl From<io::Error> for TrialError {
     fn from(error: io::Error) -> Self {
         Self::Failed(error.to_string())
     }
 }
 
-impl From<prost::DecodeError> for Fault {
+impl From<prost::DecodeError> for TrialError {
     fn from(error: prost::DecodeError) -> Self {
         Self::Wrong(error.to_string())
     }

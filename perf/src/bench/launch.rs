@@ -13,7 +13,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::distance::Distance;
-use super::error::{BenchError, Fault};
+use super::error::{BenchError, TrialError};
 use super::process::{Process, Url};
 use super::scratch::Scratch;
 
@@ -41,7 +41,7 @@ impl<M> Launched<M> {
         load: &str,
         distance: Distance,
         folder: Option<&Path>,
-        found: impl FnOnce(&mut Self) -> Result<(), Fault>,
+        found: impl FnOnce(&mut Self) -> Result<(), TrialError>,
     ) -> Result<Self, BenchError> {
         let relays = (!distance.is_loopback()).then(|| start_relays(distance)).transpose();
         let mut launched = Self {
@@ -74,7 +74,7 @@ impl<M> Launched<M> {
     }
 
     /// Builds an error that names the contender and its load, and quotes the last lines of the members' logs.
-    pub(super) fn failed(&self, fault: impl Into<Fault>) -> BenchError {
+    pub(super) fn failed(&self, fault: impl Into<TrialError>) -> BenchError {
         fault.into().of(&self.contender, &self.load, self.scratch.as_ref())
     }
 }
@@ -89,7 +89,7 @@ impl Launched<Process> {
         at: usize,
         request: impl FnOnce(Option<String>) -> T,
         time_max: Duration,
-    ) -> Result<String, Fault> {
+    ) -> Result<String, TrialError> {
         let port = self.relays.as_ref().map(|_| raftwire_relay::listen()).transpose()?;
         let advertised = port.as_ref().map(|(_, address)| format!("http://{address}"));
         let Url { url } = self.ask(at, "start", request(advertised.clone()), time_max)?;

@@ -12,7 +12,7 @@ use raftwire_mvcc::messages::{
     RequestOp, ResponseHeader, TxnRequest, TxnResponse,
 };
 
-use super::error::Fault;
+use super::error::TrialError;
 use super::values::Values;
 use crate::grpc::{Channel, Method, frame};
 
@@ -76,7 +76,7 @@ impl Objects {
         numbers: Range<usize>,
         step: usize,
         at_once: usize,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), TrialError> {
         let numbers: Vec<usize> = numbers.step_by(step).collect();
         let numbers = &numbers;
         let writer = |first| async move {
@@ -84,13 +84,17 @@ impl Objects {
             for numbers in numbers.chunks(at_once).skip(first).step_by(WRITERS) {
                 self.update(&mut txn, numbers).await?;
             }
-            Ok::<_, Fault>(())
+            Ok::<_, TrialError>(())
         };
         try_join_all((0..WRITERS).map(writer)).await.map(drop)
     }
 
     /// Puts objects if their `mod_revision` is the known one, and otherwise reads them.
-    pub(crate) async fn update(&self, txn: &mut Method, numbers: &[usize]) -> Result<(), Fault> {
+    pub(crate) async fn update(
+        &self,
+        txn: &mut Method,
+        numbers: &[usize],
+    ) -> Result<(), TrialError> {
         let mut request = TxnRequest::default();
         for &number in numbers {
             let put = self.next_put(number);
@@ -107,13 +111,15 @@ impl Objects {
         let response = TxnResponse::decode(txn.call(frame(&request)).await?)?;
         if !response.succeeded || response.responses.len() != numbers.len() {
             let key = key(numbers[0]);
-            return Err(Fault::Wrong(format!("a transaction on {key} failed without a conflict")));
+            return Err(TrialError::Wrong(format!(
+                "a transaction on {key} failed without a conflict"
+            )));
         }
         numbers.iter().try_for_each(|number| self.record(*number, response.header))
     }
 
     /// Puts an object without a comparison.
-    pub(crate) async fn put(&self, put: &mut Method, number: usize) -> Result<(), Fault> {
+    pub(crate) async fn put(&self, put: &mut Method, number: usize) -> Result<(), TrialError> {
         let response = PutResponse::decode(put.call(frame(&self.next_put(number))).await?)?;
         self.record(number, response.header)
     }
@@ -135,11 +141,11 @@ impl Objects {
         filler
     }
 
-    fn record(&self, number: usize, header: Option<ResponseHeader>) -> Result<(), Fault> {
+    fn record(&self, number: usize, header: Option<ResponseHeader>) -> Result<(), TrialError> {
         let (old, revision) = (self.stored(number), header.map_or(0, |header| header.revision));
         if revision <= old.revision {
             let what = format!("a put of {} has revision {revision}, after {old:?}", key(number));
-            return Err(Fault::Wrong(what));
+            return Err(TrialError::Wrong(what));
         }
         self.stored[number].set(Stored { revision, version: old.version + 1 });
         self.revision.set(self.revision().max(revision));
@@ -149,7 +155,7 @@ impl Objects {
     /// Decodes a pair, and checks that its value belongs to its key and its version.
     ///
     /// Returns the number of the object, and the state that the pair claims.
-    pub(crate) fn identify(&self, pair: Bytes) -> Result<(usize, Stored), Fault> {
+    pub(crate) fn identify(&self, pair: Bytes) -> Result<(usize, Stored), TrialError> {
         let KeyValue { key: name, mod_revision, version, value, .. } = KeyValue::decode(pair)?;
         let digits = name.last_chunk::<NUMBER_DIGITS>().and_then(|it| str::from_utf8(it).ok());
         let number = digits.and_then(|digits| digits.parse().ok()).filter(|&number| {
@@ -159,17 +165,17 @@ impl Objects {
                     == Some(&*self.filler(number, version))
         });
         let wrong =
-            || Fault::Wrong(format!("nobody has put version {version} of {name:?} like this"));
+            || TrialError::Wrong(format!("nobody has put version {version} of {name:?} like this"));
         Ok((number.ok_or_else(wrong)?, Stored { revision: mod_revision, version }))
     }
 
     /// Checks that a pair is the newest version of an object.
-    pub(crate) fn expect(&self, pair: Bytes, number: usize) -> Result<(), Fault> {
+    pub(crate) fn expect(&self, pair: Bytes, number: usize) -> Result<(), TrialError> {
         let found = self.identify(pair)?;
         if found.0 == number && found.1 == self.stored(number) {
             return Ok(());
         }
-        Err(Fault::Wrong(format!("a read returned {found:?}, not the newest {}", key(number))))
+        Err(TrialError::Wrong(format!("a read returned {found:?}, not the newest {}", key(number))))
     }
 }
 

@@ -51,7 +51,7 @@ impl Port {
 
 /// What is known about the other end of a connection.
 #[derive(Clone, Debug)]
-pub(crate) struct Remote {
+pub(crate) struct ConnectionInfo {
     /// It is `None` for a Unix socket.
     pub(crate) address: Option<SocketAddr>,
     pub(crate) is_tls: bool,
@@ -112,7 +112,7 @@ impl Acceptor {
     pub(crate) async fn accept<F>(
         self,
         Port { listener, tls, is_tls_optional }: Port,
-        serve: impl Fn(BoxSocket, Remote) -> F + Clone + Send + Sync + 'static,
+        serve: impl Fn(BoxSocket, ConnectionInfo) -> F + Clone + Send + Sync + 'static,
     ) where
         F: Future<Output = Result<(), Box<dyn Error + Send + Sync>>> + Send + 'static,
     {
@@ -180,7 +180,7 @@ async fn secure(
     mut tls: Option<Tls>,
     is_tls_optional: bool,
     places: &Places,
-) -> io::Result<(BoxSocket, Remote)> {
+) -> io::Result<(BoxSocket, ConnectionInfo)> {
     if is_tls_optional && tls.is_some() {
         let mut first = Vec::with_capacity(1);
         places.while_idle(socket.read_buf(&mut first)).await?;
@@ -189,12 +189,12 @@ async fn secure(
         socket = Box::new(join(Cursor::new(first).chain(reader), writer));
     }
     let Some(tls) = tls else {
-        return Ok((socket, Remote { address, is_tls: false, common_name: None }));
+        return Ok((socket, ConnectionInfo { address, is_tls: false, common_name: None }));
     };
     // Without a buffer, rustls reads only 4 KiB with each system call.
     let socket = BufReader::with_capacity(TLS_RECORD_BYTES, socket);
     let socket = tls.accept(socket, address.map(|address| address.ip())).await?;
-    let remote = Remote { address, is_tls: true, common_name: common_name(&socket) };
+    let remote = ConnectionInfo { address, is_tls: true, common_name: common_name(&socket) };
     Ok((Box::new(socket), remote))
 }
 

@@ -1,6 +1,6 @@
 //! What etcd answers to plain HTTP requests on the client port.
 
-use super::accept::Remote;
+use super::accept::ConnectionInfo;
 use super::access::Access;
 use super::body::{Chunks, discard};
 use super::gateway::{self, Gateway, Session};
@@ -53,13 +53,13 @@ pub(super) struct Site {
 pub(super) struct Http {
     site: Arc<Site>,
     serves: Serves,
-    pub(super) remote: Remote,
+    pub(super) remote: ConnectionInfo,
     session: OnceLock<Arc<Session>>,
     last_password: LastPassword,
 }
 
 impl Http {
-    pub(super) fn new(site: Arc<Site>, serves: Serves, remote: Remote) -> Self {
+    pub(super) fn new(site: Arc<Site>, serves: Serves, remote: ConnectionInfo) -> Self {
         Self {
             site,
             serves,

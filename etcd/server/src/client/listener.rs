@@ -1,6 +1,6 @@
 //! Serves the connections of clients until the member stops.
 
-use super::accept::{Acceptor, Port, Remote};
+use super::accept::{Acceptor, ConnectionInfo, Port};
 use super::access::Access;
 use super::body::chunks;
 use super::gateway::Gateway;
@@ -147,7 +147,7 @@ impl Clients {
         self: Arc<Self>,
         mut socket: BoxSocket,
         serves: Serves,
-        remote: Remote,
+        remote: ConnectionInfo,
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let (_, http1) = self.entrance(serves);
         let received = read_preface(&mut socket, &http1.places).await?;

@@ -118,7 +118,7 @@ impl Budgets {
     pub(crate) fn share(&self) -> Share {
         let responses = Allowance::new(CONNECTION_RESPONSES.min(self.ranges_in_parts.size / 4));
         Share {
-            remote: Remote(None),
+            remote: ClientAddress(None),
             responses,
             cold_reads: Allowance::new(CONNECTION_COLD_READS),
             txn_parts: Allowance::new(self.txn_parts.size / 4),
@@ -129,7 +129,7 @@ impl Budgets {
 /// What one connection may take of the budgets, so that it cannot keep other clients waiting.
 #[derive(Debug)]
 pub(crate) struct Share {
-    pub(crate) remote: Remote,
+    pub(crate) remote: ClientAddress,
     /// Its long responses.
     pub(crate) responses: Allowance,
     /// Its short reads that wait for the disk, until the connection has collected their results.
@@ -140,15 +140,15 @@ pub(crate) struct Share {
 
 impl Share {
     pub(crate) const fn set_address(&mut self, address: Option<SocketAddr>) {
-        self.remote = Remote(address);
+        self.remote = ClientAddress(address);
     }
 }
 
 /// The address of a client, to name it in warnings.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Remote(Option<SocketAddr>);
+pub(crate) struct ClientAddress(Option<SocketAddr>);
 
-impl fmt::Display for Remote {
+impl fmt::Display for ClientAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             Some(address) => address.fmt(f),

@@ -14,7 +14,7 @@ use raftwire_mvcc::messages::{KeyValue, PutRequest, RangeRequest, RangeResponse}
 use super::kubernetes::{Caches, Lister, Updater};
 use super::options::{Load, Operation};
 use super::streams::{Lease, Watchers};
-use crate::bench::error::Fault;
+use crate::bench::error::TrialError;
 use crate::bench::objects::Objects;
 use crate::bench::schedule::{Schedule, latencies, record};
 use crate::bench::values::Values;
@@ -94,7 +94,7 @@ impl Clients {
         members: &[Target],
         objects: &Rc<Objects>,
         seed: u64,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Self, TrialError> {
         let count = load.clients as usize;
         let connect =
             members.iter().cycle().take(load.connections()).cloned().map(Channel::connect);
@@ -139,7 +139,7 @@ impl Clients {
     }
 
     /// Runs until the length is reached and all operations are done.
-    pub(super) async fn run(&mut self, length: Length) -> Result<Tally, Fault> {
+    pub(super) async fn run(&mut self, length: Length) -> Result<Tally, TrialError> {
         let (time, operations) = match length {
             Length::WarmUp(time) | Length::Trial(time) => (time, u64::MAX),
             Length::Operations { count, .. } => (Duration::MAX, count),
@@ -168,7 +168,7 @@ impl Clients {
 }
 
 impl Client {
-    async fn run(&mut self, run: &Run) -> Result<(), Fault> {
+    async fn run(&mut self, run: &Run) -> Result<(), TrialError> {
         let mut ended = run.schedule.began;
         while let Some(began) = run.next(ended).await? {
             match self {
@@ -231,7 +231,7 @@ impl Keys {
         })
     }
 
-    async fn operate(&mut self, began: Instant, run: &Run) -> Result<(), Fault> {
+    async fn operate(&mut self, began: Instant, run: &Run) -> Result<(), TrialError> {
         let at = self.rng.usize(..self.counts.len());
         if self.rng.u8(..100) < self.reads_percent {
             self.read(at).await?;
@@ -242,7 +242,7 @@ impl Keys {
         Ok(())
     }
 
-    pub(super) async fn put(&mut self, at: usize, run: &Run) -> Result<(), Fault> {
+    pub(super) async fn put(&mut self, at: usize, run: &Run) -> Result<(), TrialError> {
         let request = self.next_put(at);
         self.put.call(request).await?;
         run.puts.set(run.puts.get() + 1);
@@ -272,7 +272,7 @@ impl Keys {
         request.into()
     }
 
-    async fn read(&mut self, at: usize) -> Result<(), Fault> {
+    async fn read(&mut self, at: usize) -> Result<(), TrialError> {
         let request = with_key(&self.range_request, self.first + at);
         let answer = self.range.call(request.into()).await?;
         let value = value_of(answer);
@@ -282,7 +282,8 @@ impl Keys {
         let is_right = value
             .as_ref()
             .is_some_and(|value| value.strip_prefix(&self.counts[at].to_le_bytes()) == Some(rest));
-        let wrong = || Fault::Wrong("a range did not return the value that was put".to_owned());
+        let wrong =
+            || TrialError::Wrong("a range did not return the value that was put".to_owned());
         is_right.then_some(()).ok_or_else(wrong)
     }
 }

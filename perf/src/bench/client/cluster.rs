@@ -16,7 +16,7 @@ use super::go_clients::GoClients;
 use super::options::{Load, Operation};
 use super::security;
 use crate::bench::distance::Traffic;
-use crate::bench::error::{BenchError, Fault};
+use crate::bench::error::{BenchError, TrialError};
 use crate::bench::launch::Launched;
 use crate::bench::objects::Objects;
 use crate::bench::process::Contender;
@@ -46,7 +46,7 @@ enum AnyClients {
 }
 
 impl AnyClients {
-    async fn run(&mut self, length: Length) -> Result<Tally, Fault> {
+    async fn run(&mut self, length: Length) -> Result<Tally, TrialError> {
         match self {
             Self::Own(clients) => clients.run(length).await,
             Self::Go(clients) => clients.run(length),
@@ -167,7 +167,11 @@ impl Cluster {
     /// Runs one trial. Returns `None` if the members use relays and the leader has changed.
     ///
     /// The clients are then no longer at the intended leader or follower.
-    async fn try_trial(&mut self, length: Duration, seed: u64) -> Result<Option<Measured>, Fault> {
+    async fn try_trial(
+        &mut self,
+        length: Duration,
+        seed: u64,
+    ) -> Result<Option<Measured>, TrialError> {
         let (members, mut clients) = self.connect(seed).await?;
         self.launched.bypass_relays(false);
         let warm_up = (length / WARM_UP_PART).max(std::mem::take(&mut self.warm_up_min));
@@ -195,7 +199,7 @@ impl Cluster {
                 "{} puts were answered, and the revision went from {revision} to {revision_after}",
                 run.puts
             );
-            return Err(Fault::Wrong(what));
+            return Err(TrialError::Wrong(what));
         }
         self.compare(&members, revision_after).await?;
 
@@ -206,7 +210,7 @@ impl Cluster {
     }
 
     /// Returns a connection to each member as the user root, and the clients of the load.
-    async fn connect(&mut self, seed: u64) -> Result<(Vec<Channel>, AnyClients), Fault> {
+    async fn connect(&mut self, seed: u64) -> Result<(Vec<Channel>, AnyClients), TrialError> {
         let mut token = None;
         if self.load.has_users {
             let member = Channel::connect(self.targets(None).swap_remove(0)).await?;
@@ -253,7 +257,7 @@ impl Cluster {
     }
 
     /// Compares the data of all members. Then removes old versions, so that all runs begin alike.
-    async fn compare(&mut self, members: &[Channel], revision: i64) -> Result<(), Fault> {
+    async fn compare(&mut self, members: &[Channel], revision: i64) -> Result<(), TrialError> {
         if std::mem::replace(&mut self.compared, revision) == revision {
             return Ok(());
         }
@@ -262,7 +266,9 @@ impl Cluster {
             members.iter().map(|it| it.ask::<HashKvResponse>("Maintenance/HashKV", &request));
         let hashes = try_join_all(hash).await?;
         if hashes.iter().any(|other| other.hash != hashes[0].hash) {
-            return Err(Fault::Wrong(format!("the members' data differs at revision {revision}")));
+            return Err(TrialError::Wrong(format!(
+                "the members' data differs at revision {revision}"
+            )));
         }
         // The Kubernetes load compacts the old versions itself, during its next trial.
         if self.load.operation != Operation::Kubernetes {
@@ -275,8 +281,8 @@ impl Cluster {
 /// Fails if `work` takes much longer than `length`.
 async fn in_time<T>(
     length: Duration,
-    work: impl Future<Output = Result<T, Fault>>,
-) -> Result<T, Fault> {
+    work: impl Future<Output = Result<T, TrialError>>,
+) -> Result<T, TrialError> {
     let result = timeout(length + TRIAL_TIME_MAX, work).await;
     result.unwrap_or_else(|_| Err("it took too long".to_owned().into()))
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::clients::{COMPACTION_PART, Length, Tally};
 use super::options::{Load, Operation};
 use crate::bench::commit::protocol::Ran;
-use crate::bench::error::Fault;
+use crate::bench::error::TrialError;
 use crate::bench::objects::PREFIX;
 use crate::bench::process::{Contender, Nothing, Process};
 use crate::bench::schedule::latencies;
@@ -31,7 +31,7 @@ impl GoClients {
         members: &[Target],
         certificate: Option<&Path>,
         seed: u64,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Self, TrialError> {
         let scheme = if certificate.is_some() { "https" } else { "http" };
         let urls: Vec<String> =
             members.iter().map(|member| format!("{scheme}://{}", member.address)).collect();
@@ -52,7 +52,7 @@ impl GoClients {
     }
 
     /// Runs until the length is reached and all operations are done.
-    pub(super) fn run(&mut self, length: Length) -> Result<Tally, Fault> {
+    pub(super) fn run(&mut self, length: Length) -> Result<Tally, TrialError> {
         let (time, operations, compaction) = match length {
             Length::WarmUp(time) => (time, None, None),
             Length::Trial(time) => (time, None, Some(time / COMPACTION_PART)),
@@ -78,9 +78,9 @@ impl GoClients {
 }
 
 /// Tells a wrong answer of the cluster from other errors of the program.
-fn fault(error: String) -> Fault {
+fn fault(error: String) -> TrialError {
     match error.strip_prefix("wrong answer: ") {
-        Some(what) => Fault::Wrong(what.to_owned()),
-        None => Fault::Failed(error),
+        Some(what) => TrialError::Wrong(what.to_owned()),
+        None => TrialError::Failed(error),
     }
 }

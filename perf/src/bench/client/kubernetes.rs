@@ -11,7 +11,7 @@ use raftwire_mvcc::messages::{
     Event, EventType, RangeRequest, RangeResponse, WatchCreateRequest, WatchResponse,
 };
 
-use crate::bench::error::Fault;
+use crate::bench::error::TrialError;
 use crate::bench::objects::{Objects, PREFIX, PREFIX_END, Stored, key};
 use crate::grpc::{Call, Channel, Method, frame};
 
@@ -42,7 +42,7 @@ impl Updater {
         })
     }
 
-    pub(super) async fn update(&mut self) -> Result<(), Fault> {
+    pub(super) async fn update(&mut self) -> Result<(), TrialError> {
         let number = self.numbers[self.rng.usize(..self.numbers.len())];
         self.objects.update(&mut self.txn, &[number]).await
     }
@@ -62,7 +62,10 @@ struct Cache {
 }
 
 impl Caches {
-    pub(super) async fn start(objects: &Rc<Objects>, members: &[Channel]) -> Result<Self, Fault> {
+    pub(super) async fn start(
+        objects: &Rc<Objects>,
+        members: &[Channel],
+    ) -> Result<Self, TrialError> {
         let create = WatchCreateRequest {
             key: PREFIX.into(),
             range_end: PREFIX_END.into(),
@@ -76,7 +79,7 @@ impl Caches {
             let mut call = member.method("Watch/Watch")?.open(create.clone(), false).await?;
             let created = WatchResponse::decode(call.next().await?)?;
             if !created.created || created.canceled {
-                return Err(Fault::Wrong(format!("no watch was created: {created:?}")));
+                return Err(TrialError::Wrong(format!("no watch was created: {created:?}")));
             }
             watches.push((call, Cache::of(objects)));
         }
@@ -89,7 +92,7 @@ impl Caches {
     pub(super) fn compaction(
         &self,
         after: Duration,
-    ) -> impl Future<Output = Result<(), Fault>> + use<> {
+    ) -> impl Future<Output = Result<(), TrialError>> + use<> {
         let (member, revision) = (self.member.clone(), self.objects.revision());
         async move {
             tokio::time::sleep(after).await;
@@ -100,8 +103,8 @@ impl Caches {
     /// Receives events during `updates`, and then until each watch has seen all of them.
     pub(super) async fn follow(
         &mut self,
-        updates: impl Future<Output = Result<(), Fault>>,
-    ) -> Result<(), Fault> {
+        updates: impl Future<Output = Result<(), TrialError>>,
+    ) -> Result<(), TrialError> {
         tokio::select! {
             result = updates => result?,
             result = self.receive_until(i64::MAX) => result?,
@@ -109,19 +112,23 @@ impl Caches {
         self.receive_until(self.objects.revision()).await?;
         let expected = Cache::of(&self.objects).stored;
         if self.watches.iter().any(|(_, cache)| cache.stored != expected) {
-            return Err(Fault::Wrong("the events differ from the acknowledged updates".to_owned()));
+            return Err(TrialError::Wrong(
+                "the events differ from the acknowledged updates".to_owned(),
+            ));
         }
         Ok(())
     }
 
-    async fn receive_until(&mut self, revision: i64) -> Result<(), Fault> {
+    async fn receive_until(&mut self, revision: i64) -> Result<(), TrialError> {
         let objects = &*self.objects;
         let watches = self.watches.iter_mut().map(|(call, cache)| async move {
             while cache.revision < revision {
                 let WatchResponse { canceled, cancel_reason, events, .. } =
                     WatchResponse::decode(call.next().await?)?;
                 if canceled {
-                    return Err(Fault::Wrong(format!("a watch was canceled: {cancel_reason}")));
+                    return Err(TrialError::Wrong(format!(
+                        "a watch was canceled: {cancel_reason}"
+                    )));
                 }
                 events.into_iter().try_for_each(|event| cache.apply(event, objects))?;
             }
@@ -138,12 +145,12 @@ impl Cache {
     }
 
     /// Checks an event. Each revision is one update, so the events have consecutive revisions.
-    fn apply(&mut self, event: Event, objects: &Objects) -> Result<(), Fault> {
+    fn apply(&mut self, event: Event, objects: &Objects) -> Result<(), TrialError> {
         let (number, new) = objects.identify(event.kv)?;
         let old = self.stored[number];
         let next = Stored { revision: self.revision + 1, version: old.version + 1 };
         if new != next || event.r#type != i32::from(EventType::Put) {
-            return Err(Fault::Wrong(format!(
+            return Err(TrialError::Wrong(format!(
                 "an event of {} is {new:?}, not {next:?}",
                 key(number)
             )));
@@ -151,7 +158,7 @@ impl Cache {
         let previous = event.prev_kv.map(|pair| objects.identify(pair)).transpose()?;
         if previous != Some((number, old)) {
             let what = format!("the previous pair of {} is {previous:?}, not {old:?}", key(number));
-            return Err(Fault::Wrong(what));
+            return Err(TrialError::Wrong(what));
         }
         (self.stored[number], self.revision) = (new, new.revision);
         Ok(())
@@ -179,7 +186,7 @@ impl Lister {
         Ok(Self { objects: Rc::clone(objects), range, position: Position::default() })
     }
 
-    pub(super) async fn read_page(&mut self) -> Result<(), Fault> {
+    pub(super) async fn read_page(&mut self) -> Result<(), TrialError> {
         let page = RangeResponse::decode(self.range.call(frame(&self.position.request())).await?)?;
         self.position.advance(page, &self.objects)
     }
@@ -199,13 +206,13 @@ impl Position {
     }
 
     /// Checks a page, and advances the position to the next page.
-    fn advance(&mut self, page: RangeResponse, objects: &Objects) -> Result<(), Fault> {
+    fn advance(&mut self, page: RangeResponse, objects: &Objects) -> Result<(), TrialError> {
         let left = objects.count() - self.listed;
         let found = (page.kvs.len(), page.count, page.more);
         let expected = (left.min(PAGE_OBJECTS), left as i64, left > PAGE_OBJECTS);
         if found != expected {
             let what = format!("pairs, count and more of a page are {found:?}, not {expected:?}");
-            return Err(Fault::Wrong(what));
+            return Err(TrialError::Wrong(what));
         }
         page.kvs
             .into_iter()

@@ -12,7 +12,7 @@ use raftwire_etcd::messages::{
 use raftwire_mvcc::messages::{KeyValue, WatchCreateRequest, WatchResponse};
 
 use super::clients::{Keys, Run, key};
-use crate::bench::error::Fault;
+use crate::bench::error::TrialError;
 use crate::grpc::{Call, Channel, frame};
 
 /// The time to live of leases. None ends during a run.
@@ -38,7 +38,7 @@ impl Watchers {
         keys: Keys,
         channels: &[Channel],
         watchers: usize,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Self, TrialError> {
         let key = Bytes::from(key(0));
         let streams = channels.iter().enumerate().map(|(at, channel)| {
             let here = (at..watchers).step_by(channels.len()).len();
@@ -48,14 +48,14 @@ impl Watchers {
     }
 
     /// Puts a value, and waits until all watchers have it.
-    pub(super) async fn operate(&mut self, began: Instant, run: &Run) -> Result<(), Fault> {
+    pub(super) async fn operate(&mut self, began: Instant, run: &Run) -> Result<(), TrialError> {
         let received = self.streams.iter_mut().map(|stream| stream.receive(began, run));
         tokio::try_join!(self.keys.put(0, run), try_join_all(received)).map(drop)
     }
 }
 
 impl Watching {
-    async fn start(channel: &Channel, key: Bytes, watchers: usize) -> Result<Self, Fault> {
+    async fn start(channel: &Channel, key: Bytes, watchers: usize) -> Result<Self, TrialError> {
         let create = |watch_id| {
             let create = WatchCreateRequest { key: key.clone(), watch_id, ..Default::default() };
             frame(&WatchRequest { operation: Some(WatchOperation::Create(create)) })
@@ -65,7 +65,7 @@ impl Watching {
         loop {
             let created = response(&mut call).await?;
             if !created.created || created.canceled {
-                return Err(Fault::Wrong(format!("no watch was created: {created:?}")));
+                return Err(TrialError::Wrong(format!("no watch was created: {created:?}")));
             }
             if seen.len() == watchers {
                 return Ok(Self { call, seen });
@@ -76,7 +76,7 @@ impl Watching {
     }
 
     /// Receives one event for each watcher, the next one after its last.
-    async fn receive(&mut self, began: Instant, run: &Run) -> Result<(), Fault> {
+    async fn receive(&mut self, began: Instant, run: &Run) -> Result<(), TrialError> {
         for _ in 0..self.seen.len() {
             let response = response(&mut self.call).await?;
             run.record(began);
@@ -84,7 +84,7 @@ impl Watching {
             let seen = at.and_then(|at| self.seen.get_mut(at));
             match (seen, put_of(&response)) {
                 (Some(seen), Some(put)) if put == *seen + 1 => *seen = put,
-                _ => return Err(Fault::Wrong(format!("not the next event: {response:?}"))),
+                _ => return Err(TrialError::Wrong(format!("not the next event: {response:?}"))),
             }
         }
         Ok(())
@@ -111,7 +111,7 @@ pub(super) struct Lease {
 
 impl Lease {
     /// Grants a lease through `leader`, and keeps it alive through `member`.
-    pub(super) async fn start(leader: &Channel, member: &Channel) -> Result<Self, Fault> {
+    pub(super) async fn start(leader: &Channel, member: &Channel) -> Result<Self, TrialError> {
         let grant = LeaseGrantRequest { ttl: SECONDS, id: 0 };
         let LeaseGrantResponse { id, .. } = leader.ask("Lease/LeaseGrant", &grant).await?;
         let request = frame(&LeaseKeepAliveRequest { id });
@@ -121,18 +121,18 @@ impl Lease {
         Ok(lease)
     }
 
-    pub(super) async fn operate(&mut self, began: Instant, run: &Run) -> Result<(), Fault> {
+    pub(super) async fn operate(&mut self, began: Instant, run: &Run) -> Result<(), TrialError> {
         self.call.send(self.request.clone())?;
         self.receive().await?;
         run.record(began);
         Ok(())
     }
 
-    async fn receive(&mut self) -> Result<(), Fault> {
+    async fn receive(&mut self) -> Result<(), TrialError> {
         let response = LeaseKeepAliveResponse::decode(self.call.next().await?);
         match response.map_err(|error| error.to_string())? {
             LeaseKeepAliveResponse { id, ttl: SECONDS, .. } if id == self.id => Ok(()),
-            other => Err(Fault::Wrong(format!("the lease was not renewed: {other:?}"))),
+            other => Err(TrialError::Wrong(format!("the lease was not renewed: {other:?}"))),
         }
     }
 }

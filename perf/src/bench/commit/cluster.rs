@@ -9,7 +9,7 @@ use raftwire_launcher::log;
 use super::protocol::{Checked, Connect, Elected, Founder, Ran, Run, Sample, Start, Usage};
 use super::trace::Paths;
 use crate::bench::distance::{Distance, Traffic};
-use crate::bench::error::{BenchError, Fault};
+use crate::bench::error::{BenchError, TrialError};
 use crate::bench::launch::Launched;
 use crate::bench::process::{CLUSTER, Consumed, Contender, Nothing, Process};
 use crate::bench::syscalls::Counter;
@@ -153,7 +153,7 @@ impl Cluster {
         let (ran, before, after) = self.try_run(run).map_err(|reason| self.0.failed(reason))?;
         let states = self.states().map_err(|reason| self.0.failed(reason))?;
         if let Some(fault) = fault(&states, before[0].applied, ran.ops) {
-            return Err(self.0.failed(Fault::Wrong(fault)));
+            return Err(self.0.failed(TrialError::Wrong(fault)));
         }
         let used = before.iter().zip(&after).map(|(before, after)| {
             (after.consumed - before.consumed, after.fsyncs.saturating_sub(before.fsyncs))

@@ -7,7 +7,7 @@ use std::{fs, io};
 use raftwire_mvcc::messages::{RangeRequest, RangeResponse};
 use tokio::time::{sleep, timeout};
 
-use crate::bench::error::{BenchError, Fault};
+use crate::bench::error::{BenchError, TrialError};
 use crate::bench::objects::{OBJECT_BYTES, Objects, PREFIX, PREFIX_END, key};
 use crate::bench::process::Contender;
 use crate::bench::report::row::{CPU, FIRST_READ, MEMORY, Row};
@@ -72,7 +72,7 @@ impl Member {
     }
 
     /// Starts the member, and stores all objects.
-    pub(super) async fn fill(&self) -> Result<Channel, Fault> {
+    pub(super) async fn fill(&self) -> Result<Channel, TrialError> {
         self.server.start(&self.program)?;
         let (channel, _) = self.first_read().await?;
         let count = self.objects.count();
@@ -88,7 +88,7 @@ impl Member {
         repetitions: u32,
         cache: Cache,
         row: &mut Row,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), TrialError> {
         let last = self.objects.count() - 1;
         let (mut channel, _) = self.first_read().await?;
         let mut trials = Vec::new();
@@ -108,7 +108,7 @@ impl Member {
             let ms = began.elapsed().as_secs_f64() * 1e3;
             let cpu_us = Usage::of(process)?.since(&Usage::default()).cpu_us;
             let pair = read.kvs.into_iter().next();
-            let pair = pair.ok_or_else(|| Fault::Wrong("the last put is lost".to_owned()))?;
+            let pair = pair.ok_or_else(|| TrialError::Wrong("the last put is lost".to_owned()))?;
             self.objects.expect(pair, last)?;
             self.expect_all(&channel).await?;
             trials.push([ms, cpu_us, memory.end()?[0] as f64]);
@@ -139,13 +139,13 @@ impl Member {
         read.unwrap_or_else(|_| Err(format!("the member answers no read after {START_TIME_MAX:?}")))
     }
 
-    async fn expect_all(&self, channel: &Channel) -> Result<(), Fault> {
+    async fn expect_all(&self, channel: &Channel) -> Result<(), TrialError> {
         let (key, range_end) = (PREFIX.into(), PREFIX_END.into());
         let request = RangeRequest { key, range_end, count_only: true, ..Default::default() };
         let RangeResponse { count, .. } = channel.ask("KV/Range", &request).await?;
         if usize::try_from(count) == Ok(self.objects.count()) {
             return Ok(());
         }
-        Err(Fault::Wrong(format!("{count} of {} objects are left", self.objects.count())))
+        Err(TrialError::Wrong(format!("{count} of {} objects are left", self.objects.count())))
     }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::error::{BenchError, Fault};
+use super::error::{BenchError, TrialError};
 use super::etcd::contenders;
 use super::medium::{DISK, folder_on_disk};
 use super::objects::Objects;
@@ -148,7 +148,7 @@ fn measure_member(
         }
         Ok(rows)
     });
-    measured.map_err(|fault: Fault| fault.of(name, &data.name, Some(&member.scratch)))
+    measured.map_err(|fault: TrialError| fault.of(name, &data.name, Some(&member.scratch)))
 }
 
 /// Returns the steps of each process.

@@ -10,7 +10,7 @@ use prost::Message;
 use raftwire_etcd::messages::{SnapshotRequest, SnapshotResponse};
 
 use super::member::{BATCH_OBJECTS, Member};
-use crate::bench::error::Fault;
+use crate::bench::error::TrialError;
 use crate::bench::objects::{OBJECT_BYTES, Objects};
 use crate::bench::report::row::{
     DURING_COMPACTION, DURING_FIRST_COMPACTION, DURING_SNAPSHOT, MAX, P50, P99, QUIET, Row, UPKEEP,
@@ -59,7 +59,7 @@ impl Upkeep {
         channel: &Channel,
         plan: &Plan,
         row: &mut Row,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), TrialError> {
         let objects = &member.objects;
         let latencies = RefCell::new(latencies());
         let has_p99 = || latencies.borrow().len() as f64 * 0.01 >= FEW_SAMPLES_BEYOND_MIN;
@@ -107,12 +107,12 @@ impl Upkeep {
 
 /// Makes all puts that are due while `upkeep` runs. Returns how long it ran.
 async fn put_during(
-    upkeep: impl Future<Output = Result<(), Fault>>,
+    upkeep: impl Future<Output = Result<(), TrialError>>,
     objects: &Objects,
     channel: &Channel,
     seed: u64,
     latencies: &RefCell<Histogram<u64>>,
-) -> Result<Duration, Fault> {
+) -> Result<Duration, TrialError> {
     let schedule = Schedule::new(Duration::MAX, PUTS_PER_SECOND)?;
     let ended = Cell::new(None);
     let client = async |at: usize| {
@@ -127,7 +127,7 @@ async fn put_during(
             objects.put(&mut put, number).await?;
             record(&mut latencies.borrow_mut(), due.elapsed());
         }
-        Ok::<_, Fault>(())
+        Ok::<_, TrialError>(())
     };
     let upkeep = async {
         upkeep.await?;
@@ -138,7 +138,7 @@ async fn put_during(
 }
 
 /// Receives a snapshot and discards it. This has a thread of its own, so that it delays no client.
-async fn download(member: SocketAddr, objects: usize) -> Result<(), Fault> {
+async fn download(member: SocketAddr, objects: usize) -> Result<(), TrialError> {
     let receive = async move {
         let mut snapshot = Channel::connect(member).await?.method("Maintenance/Snapshot")?;
         let mut call = snapshot.open(frame(&SnapshotRequest {}), true).await?;
@@ -151,7 +151,9 @@ async fn download(member: SocketAddr, objects: usize) -> Result<(), Fault> {
             }
         }
         if bytes < objects * OBJECT_BYTES as usize {
-            return Err(Fault::Wrong(format!("a snapshot of {objects} objects has {bytes} bytes")));
+            return Err(TrialError::Wrong(format!(
+                "a snapshot of {objects} objects has {bytes} bytes"
+            )));
         }
         Ok(())
     };

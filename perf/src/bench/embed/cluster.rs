@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 
 use super::Options;
 use crate::bench::distance::Traffic;
-use crate::bench::error::{BenchError, Fault};
+use crate::bench::error::{BenchError, TrialError};
 use crate::bench::launch::Launched;
 use crate::bench::medium::folder_on_disk;
 use crate::bench::process::{Consumed, Contender, Nothing, Process};
@@ -69,7 +69,7 @@ impl Cluster {
         kind: Kind,
         has_logs: bool,
         options: &Options,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), TrialError> {
         let (nodes, count) = match kind {
             Kind::Groups(_) => (2, 2),
             Kind::Openraft(Network::None, _)
@@ -124,7 +124,7 @@ impl Cluster {
         // Without proposers, the operations are ticks.
         let values = if load.window == 0 { 0 } else { ran.0.operations };
         match self.find_skip(values).map_err(|reason| self.launched.failed(reason))? {
-            Some(skip) => Err(self.launched.failed(Fault::Wrong(skip))),
+            Some(skip) => Err(self.launched.failed(TrialError::Wrong(skip))),
             None => Ok(ran),
         }
     }

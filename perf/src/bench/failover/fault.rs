@@ -5,7 +5,7 @@ use std::fmt;
 use crate::runner::event::{Files, Kind};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(super) enum Fault {
+pub(super) enum LeaderFault {
     /// SIGKILL
     Kill,
     /// SIGTERM
@@ -18,7 +18,7 @@ pub(super) enum Fault {
     SlowDisk,
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for LeaderFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Kill => "killed",
@@ -30,7 +30,7 @@ impl fmt::Display for Fault {
     }
 }
 
-impl Fault {
+impl LeaderFault {
     pub(super) const fn needs_strace(self) -> bool {
         matches!(self, Self::HungLog | Self::SlowDisk)
     }

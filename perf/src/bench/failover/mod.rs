@@ -30,7 +30,7 @@ use crate::runner::error::RunError;
 use crate::runner::strace;
 use crate::runner::timeline::MEMBERS;
 use crate::svg::PlotFile;
-use fault::Fault;
+use fault::LeaderFault;
 use outage::Outage;
 
 /// etcd answers a lost put after 7 s.
@@ -41,7 +41,7 @@ const FULL: (u32, Duration) = (5, QUICK.1);
 pub(crate) struct Options {
     /// What happens to the leader. Repeat it for several [default: all]
     #[arg(long, value_enum)]
-    fault: Vec<Fault>,
+    fault: Vec<LeaderFault>,
 
     /// Write the plot into this file
     #[arg(long, value_name = "FILE", default_value = "failover.svg")]
@@ -64,8 +64,9 @@ pub(super) fn measure(
     expect_room_for_data(&folder, MEMBERS as u64, outage::data_bytes(plan.budget))?;
     scratch::remove_on_signals()?;
     let all = server::contenders(settings, &mut report.notes)?;
-    let is_chosen = |fault: &Fault| options.fault.is_empty() || options.fault.contains(fault);
-    let mut faults: Vec<_> = Fault::value_variants().iter().copied().filter(is_chosen).collect();
+    let is_chosen = |fault: &LeaderFault| options.fault.is_empty() || options.fault.contains(fault);
+    let mut faults: Vec<_> =
+        LeaderFault::value_variants().iter().copied().filter(is_chosen).collect();
     let runtime = server::runtime()?;
     if faults.iter().any(|fault| fault.needs_strace())
         && let Err(why) = runtime.block_on(strace::check())
@@ -100,7 +101,7 @@ pub(super) fn measure(
     Ok(plan.part_run(Part::Failover, conditions, contenders))
 }
 
-fn row(fault: Fault, contender: &Contender, trials: &[Outage]) -> Row {
+fn row(fault: LeaderFault, contender: &Contender, trials: &[Outage]) -> Row {
     let mut row = Row::new(Part::Failover, FAILOVER, fault, DISK, &contender.about.contender);
     row.samples = trials.iter().map(|trial| trial.puts.len() as u64).sum();
     row.set(&GAP, trials.iter().map(|trial| trial.gap().as_secs_f64() * 1e3));

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::fault::Fault;
+use super::fault::LeaderFault;
 use crate::bench::scratch::Scratch;
 use crate::member::Program;
 use crate::member::wait::{leadership, make_leader, patiently, while_alive};
@@ -43,7 +43,7 @@ pub(super) struct Outage {
 impl Outage {
     pub(super) async fn measure(
         program: &Program,
-        fault: Fault,
+        fault: LeaderFault,
         folder: &Path,
         time: Duration,
     ) -> Result<Self, RunError> {
@@ -74,7 +74,7 @@ impl Outage {
         let timeline = timeline.into_inner();
         let check = async {
             // This also shows that the fault has had its effect. But a slow leader may stay.
-            leadership(if fault == Fault::SlowDisk { &members[..] } else { healthy }).await?;
+            leadership(if fault == LeaderFault::SlowDisk { &members[..] } else { healthy }).await?;
             for member in healthy {
                 check::writes(member, &timeline).await?;
             }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::fault::Fault;
+use super::fault::LeaderFault;
 use super::outage::{BEFORE, Outage};
 use crate::bench::report::About;
 use crate::bench::report::row::ETCD;
@@ -26,7 +26,7 @@ const POWERS: Span = -3.5..1.0;
 /// Returns the plot. Each fault has an outage for each contender, which was measured for `time`.
 pub(super) fn draw(
     contenders: &[About],
-    faults: &[(Fault, Vec<Outage>)],
+    faults: &[(LeaderFault, Vec<Outage>)],
     time: Duration,
     about: &[String; 2],
 ) -> String {
@@ -132,7 +132,7 @@ mod tests {
     fn draws_a_bar_for_each_time_with_puts_and_a_cross_for_each_failure() {
         let contenders = ["raftwire", "etcd 3.7"].map(|name| About::new(name, "", ""));
         let ours = outage(&[(500..500, true), (990..1030, true), (1000..1031, true)]);
-        let faults = [(Fault::Kill, vec![ours, outage(&[(990..11_000, false)])])];
+        let faults = [(LeaderFault::Kill, vec![ours, outage(&[(990..11_000, false)])])];
         let plot = draw(&contenders, &faults, Duration::from_secs(8), &Default::default());
         let count = |text| plot.matches(text).count();
         assert_eq!(

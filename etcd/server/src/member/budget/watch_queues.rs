@@ -2,7 +2,7 @@
 //!
 //! The store queues 4 MiB for each stream, and a member may have many thousands of streams.
 
-use super::Remote;
+use super::ClientAddress;
 use crate::member::{Member, run_blocking};
 use crate::metrics::WatchLoad;
 use crate::mutex::lock;
@@ -28,7 +28,7 @@ pub(crate) struct WatchQueues {
 #[derive(Clone, Debug)]
 struct Queue {
     stream: Weak<WatchStream>,
-    remote: Remote,
+    remote: ClientAddress,
     /// How many checks in a row have found the stream stalled.
     stalls: Arc<AtomicU64>,
 }
@@ -38,7 +38,7 @@ impl WatchQueues {
         Self { streams: Arc::default(), bytes_max }
     }
 
-    pub(crate) fn add(&self, stream: &Arc<WatchStream>, remote: Remote) {
+    pub(crate) fn add(&self, stream: &Arc<WatchStream>, remote: ClientAddress) {
         lock(&self.streams).push(Queue {
             stream: Arc::downgrade(stream),
             remote,
@@ -127,7 +127,7 @@ mod tests {
         store.set_watch_reserve(queues.bytes_max);
         let streams = [(); 10].map(|()| Arc::new(store.watch_stream()));
         for stream in &streams {
-            queues.add(stream, Remote(None));
+            queues.add(stream, ClientAddress(None));
             stream.create(&WatchCreateRequest { key: "a".into(), ..Default::default() });
             assert!(stream.next().unwrap().unwrap().created);
         }
@@ -160,7 +160,7 @@ mod tests {
 
         fn watch(&self, key: &str) -> Arc<WatchStream> {
             let stream = Arc::new(self.store.watch_stream());
-            self.queues.add(&stream, Remote(None));
+            self.queues.add(&stream, ClientAddress(None));
             stream.create(&WatchCreateRequest { key: key.to_owned().into(), ..Default::default() });
             assert!(stream.next().unwrap().unwrap().created);
             stream
@@ -226,7 +226,7 @@ mod tests {
         let queues = WatchQueues::new(250_000);
         let streams = ["a", "b", "c", "d", "e"].map(|key| {
             let stream = Arc::new(store.watch_stream());
-            queues.add(&stream, Remote(None));
+            queues.add(&stream, ClientAddress(None));
             stream.create(&WatchCreateRequest { key: key.into(), ..Default::default() });
             assert!(stream.next().unwrap().unwrap().created);
             let value = vec![0; 100_000].into();
