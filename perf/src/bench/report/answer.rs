@@ -1,6 +1,4 @@
 //! The questions that users have, and the figures that answer them.
-//!
-//! The screen and the page show the same answers.
 
 use super::row::{
     ALLOCATIONS, COMMIT, DECODE, ENCODE, ETCD, EVERY, GO_CLIENT, KUBERNETES, LAST_RELEASE, LIMIT,
@@ -66,7 +64,6 @@ pub(super) struct Answer {
 #[derive(Debug)]
 pub(super) struct Line {
     pub(super) label: &'static str,
-    pub(super) measure: &'static Measure,
     /// In the order of [`CONTENDERS`].
     pub(super) figures: [Option<f64>; CONTENDERS.len()],
 }
@@ -84,7 +81,7 @@ pub(super) fn answers(rows: &[Row]) -> Vec<Answer> {
         let mut figures = CONTENDERS.map(|(name, _)| Some(best(rows, row, measure, name)?.value));
         // Not the best of raftwire's variants, but the default.
         figures[0] = Some(row.value(measure)?);
-        Some(Line { label, measure, figures })
+        Some(Line { label, figures })
     };
     let answers = QUESTIONS.iter().map(|(question, wanted)| {
         let divided = ours(PHASES_MEAN, DIVIDED).filter(|_| wanted[0].1 == COMMIT);

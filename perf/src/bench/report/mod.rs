@@ -1,12 +1,10 @@
 //! The report of a run. `docs/ci.md` documents its keys.
 //!
-//! Each part of the benchmark adds [`row::Row`]s. Tables, the page, verdicts and comparisons read
-//! nothing else.
+//! Each part of the benchmark adds [`row::Row`]s. Tables, verdicts and comparisons read nothing else.
 
 mod answer;
 mod compare;
 mod headline;
-mod html;
 mod loss;
 mod old;
 pub(crate) mod publish;
@@ -114,7 +112,7 @@ impl Report {
         })
     }
 
-    /// Returns the notes for the text and the page.
+    /// Returns the notes for the text.
     ///
     /// Old reports also compare etcd with the figures of another machine. Only the JSON keeps those notes.
     fn shown_notes(&self) -> impl Iterator<Item = &String> {
@@ -139,8 +137,7 @@ impl Report {
         };
         write().map_err(|source| BenchError::io(&json, source))?;
         let page = folder.join("report.html");
-        std::fs::write(&page, html::page(self, change))
-            .map_err(|source| BenchError::io(&page, source))
+        std::fs::write(&page, self.page(change)).map_err(|source| BenchError::io(&page, source))
     }
 
     /// Reads a report of this schema, or of an older one. Its verdicts and losses follow today's rules.
@@ -166,7 +163,7 @@ impl Report {
         Ok(report)
     }
 
-    /// Describes the machine and the settings.
+    /// Describes the machine, the settings and the contenders.
     fn conditions(&self) -> Vec<(String, String)> {
         let Self { machine, versions, run, .. } = self;
         let commit = versions.commit.as_deref().unwrap_or("an unknown commit");
@@ -203,7 +200,11 @@ impl Report {
             }
             (format!("{:?}", part.part).to_lowercase(), words)
         });
-        conditions.into_iter().chain(parts).collect()
+        let contenders = self.parts.iter().flat_map(|part| &part.contenders).map(|about| {
+            let About { contender, version, settings } = about;
+            ("contender".to_owned(), format!("{contender} ({version}): {settings}"))
+        });
+        conditions.into_iter().chain(parts).chain(contenders).collect()
     }
 }
 
@@ -253,7 +254,7 @@ pub(crate) mod tests {
             let text = report.text(view, None);
             assert!(text.contains("Note: a < b") && !text.contains("earlier 122"), "{text}");
         }
-        assert!(!html::page(&report, None).contains("earlier 122"));
+        assert!(!report.page(None).contains("earlier 122"));
         assert!(serde_json::to_string(&report).unwrap().contains(note));
     }
 

@@ -3,7 +3,7 @@
 use super::answer::{Answer, CONTENDERS, LIMIT_NOTE, answers};
 use super::headline::{bounds, doubt, title};
 use super::row::{ETCD, Row};
-use super::table::{Detail, figure, tables, wrapped};
+use super::table::{Detail, escape, figure, tables, wrapped};
 use super::{Comparison, Report, loss};
 
 const LABEL_COLUMNS: usize = 45;
@@ -28,13 +28,27 @@ pub(crate) enum View {
 impl Report {
     /// Returns the report as text, the conclusions last.
     pub(crate) fn text(&self, view: View, change: Option<&Comparison>) -> String {
+        self.render(view, Detail::Terminal, change)
+    }
+
+    /// Returns `report.html`: the whole text, with all columns of the tables.
+    pub(super) fn page(&self, change: Option<&Comparison>) -> String {
+        let title = escape(&title(self));
+        let text = escape(&self.render(View::Everything, Detail::All, change));
+        format!(
+            "<!DOCTYPE html>\n<html lang=en>\n<meta charset=utf-8>\n\
+             <title>{title}</title>\n<pre>\n{text}</pre>\n</html>\n"
+        )
+    }
+
+    fn render(&self, view: View, detail: Detail, change: Option<&Comparison>) -> String {
         let mut blocks = Vec::new();
         if view == View::Everything {
             let conditions = self.conditions().into_iter();
             blocks.push(conditions.map(|(name, value)| format!("{name:<10} {value}\n")).collect());
         }
         if view != View::Answers {
-            blocks.extend(tables(&self.rows, Detail::Terminal).iter().map(ToString::to_string));
+            blocks.extend(tables(&self.rows, detail).iter().map(ToString::to_string));
         }
         if view == View::Everything {
             let decided = self.verdicts.iter().filter(|verdict| verdict.value.is_some());
@@ -124,7 +138,7 @@ fn side_by_side(answers: &[Answer]) -> Vec<String> {
 }
 
 /// Writes a figure like [`figure`], but a whole number without decimals.
-pub(super) fn short(value: f64) -> String {
+fn short(value: f64) -> String {
     let text = if value < 0.005 { "0".to_owned() } else { figure(value) };
     match text.split_once('.') {
         Some((whole, decimals)) if decimals.bytes().all(|digit| digit == b'0') => whole.to_owned(),
@@ -178,6 +192,20 @@ mod tests {
         assert_eq!(has("RATIOS"), [false, true, true]);
         assert_eq!(has("bound at most"), [false, false, true]);
         assert_eq!(has("Note: a < b"), [true; 3]);
+    }
+
+    #[test]
+    fn the_page_is_escaped() {
+        let page = report().page(None);
+        assert!(page.contains("Note: a &lt; b") && !page.contains("a < b"), "{page}");
+        assert_eq!(escape("<&\">"), "&lt;&amp;&quot;&gt;");
+    }
+
+    #[test]
+    fn the_page_has_the_columns_that_a_terminal_lacks() {
+        let report = published();
+        assert!(report.page(None).contains("alloc. B"));
+        assert!(!report.text(View::Everything, None).contains("alloc. B"));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Tables made from rows, as text, as Markdown and as HTML.
+//! Tables made from rows, as text and as Markdown.
 
 use std::fmt;
 
@@ -294,7 +294,7 @@ fn range(metric: &Metric) -> String {
     format!("±{:.0} %", (metric.max - metric.min) / metric.value * 50.0)
 }
 
-pub(crate) fn capitalized(text: &str) -> String {
+fn capitalized(text: &str) -> String {
     let mut chars = text.chars();
     chars.next().map_or_else(String::new, |first| first.to_uppercase().chain(chars).collect())
 }
@@ -316,26 +316,6 @@ impl Table {
         let line = |cells: &Vec<String>| format!("| {} |\n", cells.join(" | "));
         let rows: String = self.groups.iter().flatten().map(line).collect();
         format!("{}|{}\n{rows}", line(&self.header), "---|".repeat(self.header.len()))
-    }
-
-    pub(crate) fn html(&self) -> String {
-        let cells = |tag: &str, row: &[String], class: &str| {
-            let cells = row.iter().enumerate().map(|(at, cell)| {
-                let side = if at < self.names { " class=name" } else { "" };
-                format!("<{tag}{side}>{}</{tag}>", escape(cell))
-            });
-            format!("<tr{class}>{}</tr>\n", cells.collect::<String>())
-        };
-        let mut rows = cells("th", &self.header, "");
-        for group in &self.groups {
-            rows += &cells("td", &group[0], " class=first");
-            rows.extend(group[1..].iter().map(|row| cells("td", row, "")));
-        }
-        format!(
-            "<h3>{}</h3>\n<p>{}</p>\n<div class=scroll><table>\n{rows}</table></div>\n",
-            escape(&self.title),
-            escape(&self.note)
-        )
     }
 }
 
@@ -430,18 +410,6 @@ mod tests {
         let long = "x".repeat(SCREEN_COLUMNS - 2);
         assert_eq!(wrapped(&format!("{long} a b c")), format!("{long} a\nb c\n"));
         assert_eq!(wrapped(""), "");
-    }
-
-    #[test]
-    fn html_is_escaped() {
-        let table = Table {
-            title: "a < b".to_owned(),
-            header: vec!["&".to_owned()],
-            groups: vec![vec![vec!["\"".to_owned()]]],
-            ..Table::default()
-        };
-        let html = table.html();
-        assert!(html.contains("a &lt; b") && html.contains("&amp;") && html.contains("&quot;"));
     }
 
     #[test]
