@@ -105,7 +105,7 @@ mod pair_buffer;
 mod quota;
 #[cfg(test)]
 #[cfg(shuttle)]
-#[path = "../../races/mvcc/mod.rs"]
+#[path = "../../races/mvcc.rs"]
 mod races;
 mod raft_thread;
 mod range_reader;

@@ -1,6 +1,5 @@
 //! Races in the store. This is the module `races` of `raftwire-mvcc`.
 
-#[path = "../explore.rs"]
 mod explore;
 mod leases;
 mod store;
