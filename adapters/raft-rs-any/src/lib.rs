@@ -102,6 +102,8 @@ use raftwire::transport::TransportConfig;
 use raftwire::transport::internal::MemberNames;
 
 /// Returns the default settings for a cluster in which all members use raft-rs.
+///
+/// Up to 64 MiB of snapshots wait for each peer, and a message counts as large from 1 MiB on.
 #[must_use]
 pub fn config(id: MemberId, cluster: ClusterId) -> TransportConfig {
     let mut config = TransportConfig::new(id, cluster);
