@@ -1,4 +1,19 @@
 //! The times of leases. Only the leader knows them, so all functions fail on other members.
+//!
+//! `docs/design.md` states what a renewal promises. These rules keep the promise across a change of leader:
+//!
+//! - A renewal at the new leader keeps the [added time](extension), because the client may renew at the old leader
+//!   afterwards. A leader of etcd removes the added time.
+//! - A renewal removes the lease's checkpoint, even without the gate `LeaseCheckpoint`. Otherwise the next leader
+//!   would undo the renewal.
+//! - A former leader drops the expirations and checkpoints that are not in its log yet, because the new leader has
+//!   other times for the leases.
+//!
+//! A renewal does not wait for unrelated entries. The leader [tracks the grants and revocations in its
+//! log](super::unapplied), so it knows of a revocation before it has applied it. The member also keeps reading a
+//! stream of renewals while one answer waits, so each renewal counts from its arrival.
+//!
+//! The end of a lease takes one commit, as in etcd. `tasks/expiry.rs` says when the leader makes a read first.
 
 use super::handle::Member;
 use super::leadership::{ask_quorum, is_trusted, led};
