@@ -1,13 +1,15 @@
-//! Tests that no byte of a removed value stays in a database or in a backup.
+//! Tests that no byte of a removed value stays in a database, in a backup, or in a snapshot for a follower.
 
 use super::calls::{delete, must_succeed};
-use super::{roles, run_seeds};
+use super::{roles, run_on_three, run_seeds};
 use crate::clients::keys::plain_put;
 use crate::clients::maintenance::compact_at;
-use crate::cluster::{Client, DATABASE, Host};
+use crate::cluster::events::installed_snapshots;
+use crate::cluster::{Client, DATABASE, Host, within};
 use crate::judge::files;
 use crate::machine::{ms, one_of};
 use crate::plan::Plan;
+use crate::scenario::operator::await_service;
 use crate::scenario::with_cluster;
 use raftwire_etcd::messages::{
     AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserDeleteRequest, SnapshotResponse,
@@ -17,6 +19,8 @@ use tokio::time::sleep;
 
 /// Each removed value consists of repetitions of this.
 const MARK: &[u8] = b"<secret>";
+/// A value that is never removed consists of repetitions of this.
+const KEPT_MARK: &[u8] = b"<public>";
 
 fn database(host: &Host) -> Vec<u8> {
     host.drive.disk().crashed_copy().contents(Path::new(DATABASE)).unwrap()
@@ -94,5 +98,49 @@ fn a_compaction_and_a_defragmentation_leave_no_removed_value() {
                 assert!(!has_any(&backup(client).await, &secrets), "a backup of m{}", host.number);
             }
         });
+    });
+}
+
+#[test]
+#[ignore = "it is slow without optimisation"]
+fn a_snapshot_for_a_follower_has_no_removed_value() {
+    run_on_three(4, "--snapshot-count=20 --snapshot-catchup-entries=10", async |cluster, seed| {
+        let (leader, followers) = roles(cluster);
+        let (behind, down) = (followers[0], followers[0].take_down());
+        // Once the leader misses the follower, it neither keeps entries nor prepares a snapshot for it.
+        sleep(ms(3000)).await;
+        let has = |host: &Host, mark: &[u8]| has_any(&database(host), &[mark.to_vec()]);
+        let client = &mut Client::at(cluster, leader.number);
+        must_succeed(client, "KV/Put", plain_put("kept", KEPT_MARK.repeat(400))).await;
+        let key = |number: usize| format!("k{number}");
+        // The puts and deletions are many more entries than the leader keeps.
+        let count = 80;
+        for number in 0..count {
+            let value = MARK.repeat([1, 10, 400, 3000][number % 4]);
+            must_succeed(client, "KV/Put", plain_put(key(number), value)).await;
+        }
+        sleep(ms(1000)).await;
+        assert!(has(leader, MARK));
+        for number in 0..count {
+            delete(client, key(number).into()).await;
+        }
+        let revision = client.revision().await.unwrap();
+        compact_at(client, revision, true).await.unwrap();
+        // Without a defragmentation, the leader's free pages keep the marks. The copy must leave them out.
+        let is_defragmented = seed % 2 == 0;
+        if is_defragmented {
+            for host in [followers[1], leader] {
+                let client = &mut Client::at(cluster, host.number);
+                must_succeed(client, "Maintenance/Defragment", ()).await;
+            }
+        }
+
+        drop(down);
+        within(ms(20_000), "for the follower to catch up", await_service(cluster, behind)).await;
+        sleep(ms(1000)).await;
+        assert!(installed_snapshots(behind.number) > 0, "the follower has needed no snapshot");
+        assert_eq!(has(leader, MARK), !is_defragmented, "removed values in the leader's file");
+        assert!(has(behind, KEPT_MARK), "the follower's file lacks the kept value");
+        assert!(!has(behind, MARK), "the follower's file has a removed value");
     });
 }
