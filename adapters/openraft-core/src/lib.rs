@@ -76,7 +76,7 @@ pub use format::Postcard;
 pub use format::Serde;
 #[cfg(feature = "__fuzzing")]
 pub use format::TARGETS as FUZZ_TARGETS;
-pub use format::{BoxError, Format, Prost, Raw, RoundTrip};
+pub use format::{BoxError, Format, Prost, Raw, RoundTrip, Shortcuts};
 pub use forwarder::{Forwarder, Packing};
 pub use host::config::HostConfig;
 pub use host::handle::Host;

@@ -45,7 +45,7 @@ impl<T> Coder<T> {
         let Some(check) = self.check else { return (self.decode)(bytes) };
         let command = (self.decode)(bytes.clone())?;
         // From the same bytes, the followers decode the same command.
-        let is_same = SPARES.encoder(*self).encode(&command)? == bytes;
+        let is_same = SPARES.encoder(*self).echoes(&command, &bytes)?;
         Ok(if is_same { command } else { check(&command, &mut BytesMut::new())?.copy })
     }
 }

@@ -1,7 +1,7 @@
 //! A format as a value, so that the network needs no type parameter for it.
 
 use super::error::FormatError;
-use super::traits::{BoxError, Check, Format, Write};
+use super::traits::{BoxError, Check, Format, Shortcuts, Write};
 use bytes::{Bytes, BytesMut};
 
 /// The functions of a format for one type. Their errors have no value of the application.
@@ -10,6 +10,7 @@ pub(crate) struct Coder<T> {
     pub(crate) decode: fn(Bytes) -> Result<T, BoxError>,
     pub(crate) write: Option<Write<T>>,
     pub(crate) check: Option<Check<T>>,
+    pub(crate) shortcuts: Option<Shortcuts<T>>,
     pub(crate) share: Option<fn(&T) -> T>,
     pub(crate) always_decodes: bool,
 }
@@ -21,6 +22,7 @@ impl<T> Coder<T> {
             decode: |bytes| F::decode(bytes).map_err(FormatError::of_format::<F, T>),
             write: F::WRITE,
             check: F::CHECK,
+            shortcuts: F::SHORTCUTS,
             share: F::SHARE,
             always_decodes: F::ALWAYS_DECODES,
         }

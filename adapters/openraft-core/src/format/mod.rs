@@ -28,4 +28,4 @@ pub use serde_format::Serde;
 pub(crate) use spares::{CommandEncoder, SPARES};
 #[cfg(feature = "__fuzzing")]
 pub use tagged::fuzzing::TARGETS;
-pub use traits::{BoxError, Format, RoundTrip};
+pub use traits::{BoxError, Format, RoundTrip, Shortcuts};

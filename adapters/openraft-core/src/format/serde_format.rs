@@ -1,7 +1,7 @@
 //! The format `Serde`, for the network and for an application's own store. The module `tagged` has its bytes.
 
 use super::tagged;
-use super::traits::{BoxError, Check, Format, Write};
+use super::traits::{BoxError, Check, Format, Shortcuts, Write};
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -23,6 +23,10 @@ pub struct Serde;
 impl<T: Serialize + DeserializeOwned> Format<T> for Serde {
     const WRITE: Option<Write<T>> = Some(|value, out| Ok(tagged::encode_to(value, out)?));
     const CHECK: Option<Check<T>> = Some(|value, out| Ok(tagged::check_to(value, out)?));
+    const SHORTCUTS: Option<Shortcuts<T>> = Some(Shortcuts {
+        send: |value, out| Ok(tagged::send_to(value, out)?),
+        echoes: |value, bytes, out| Ok(tagged::echoes(value, bytes, out)?),
+    });
 
     fn encode(value: &T) -> Result<Bytes, BoxError> {
         Ok(tagged::encode(value)?)

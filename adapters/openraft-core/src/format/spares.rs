@@ -3,7 +3,7 @@
 //! Each command is a slice of such a buffer. The buffer is free again when all its slices are dropped, on any thread.
 
 use super::coder::Coder;
-use super::traits::{BoxError, RoundTrip};
+use super::traits::{BoxError, RoundTrip, Shortcuts};
 use crate::mutex::lock;
 use bytes::{Bytes, BytesMut};
 use std::sync::Mutex;
@@ -96,10 +96,23 @@ impl<T> CommandEncoder<'_, T> {
     /// Encodes a command, unless it would arrive changed.
     #[inline]
     pub(crate) fn encode_checked(&mut self, command: &T) -> Result<Bytes, BoxError> {
+        if let Some(Shortcuts { send, .. }) = self.coder.shortcuts {
+            let (bytes, scratch_bytes) = self.append(|buffer| send(command, buffer))?;
+            self.scratch_bytes = self.scratch_bytes.max(scratch_bytes);
+            return Ok(bytes);
+        }
         if self.coder.check.is_some() {
             return Ok(self.check(command)?.0);
         }
         self.encode(command).and_then(|bytes| self.coder.decodable(bytes))
+    }
+
+    /// Returns whether a command that was decoded from `bytes` has them as its encoding.
+    pub(crate) fn echoes(&mut self, command: &T, bytes: &[u8]) -> Result<bool, BoxError> {
+        match self.coder.shortcuts {
+            Some(it) => Ok(self.append(|buffer| (it.echoes)(command, bytes, buffer))?.1),
+            None => Ok(self.encode(command)? == bytes),
+        }
     }
 
     /// Encodes a command, and decodes it again.
@@ -162,6 +175,7 @@ mod tests {
         encode: |value| Ok(value.clone()),
         decode: Ok,
         check: None,
+        shortcuts: None,
         share: None,
         always_decodes: true,
         write: Some(|value, buffer| {

@@ -47,6 +47,10 @@ pub trait Format<T> {
     #[doc(hidden)]
     const CHECK: Option<Check<T>> = None;
 
+    /// Cheaper forms of the check, for a format that remembers which values have passed it.
+    #[doc(hidden)]
+    const SHORTCUTS: Option<Shortcuts<T>> = None;
+
     /// A cheap clone function, for types that already store their encoded bytes.
     ///
     /// If it is set, `encode` must not copy bytes either.
@@ -67,6 +71,23 @@ pub struct RoundTrip<T> {
     /// How much room the check has used in the buffer, behind the encoding.
     pub(super) scratch_bytes: usize,
 }
+
+/// The functions of a format that remembers its checks. Applications do not need this type.
+#[derive(Debug)]
+pub struct Shortcuts<T> {
+    /// Does what the check does, for a caller that needs no copy. Returns the `scratch_bytes`.
+    pub(super) send: fn(&T, &mut BytesMut) -> Result<usize, BoxError>,
+    /// Appends a value that was decoded from the given bytes, and returns whether it writes them again.
+    pub(super) echoes: fn(&T, &[u8], &mut BytesMut) -> Result<bool, BoxError>,
+}
+
+impl<T> Clone for Shortcuts<T> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<T> Copy for Shortcuts<T> {}
 
 pub(super) type Check<T> = fn(&T, &mut BytesMut) -> Result<RoundTrip<T>, BoxError>;
 pub(super) type Write<T> = fn(&T, &mut BytesMut) -> Result<(), BoxError>;

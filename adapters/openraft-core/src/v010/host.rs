@@ -23,6 +23,7 @@ impl Host {
         let commands = Coder {
             write: None,
             check: None,
+            shortcuts: None,
             share: Some(|command: &C::D| command.as_ref().clone().into()),
             always_decodes: true,
             encode: |command: &C::D| Ok(command.as_ref().clone()),

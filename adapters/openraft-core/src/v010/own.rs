@@ -157,6 +157,7 @@ impl<M: RaftMembership + OwnType> MembershipParts for M {
         decode: |bytes| (Coder::<M>::of::<M::Format>().decode)(bytes).map(Members::new),
         write: None,
         check: None,
+        shortcuts: None,
     });
 }
 

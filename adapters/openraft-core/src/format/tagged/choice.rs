@@ -12,6 +12,7 @@
 
 use super::digest::{is_same, is_unchanged};
 use super::outline::{Doubt, Outline, Position};
+use super::passed::Kind;
 use super::read::{Reading, read_as};
 use super::tags::*;
 use super::write::{write_to, write_within};
@@ -47,7 +48,45 @@ pub(in crate::format) fn check_to<T: Serialize + DeserializeOwned>(
     out: &mut BytesMut,
 ) -> Result<RoundTrip<T>> {
     let start = out.len();
-    let types = write_to(value, out, DEPTH_MAX)?.types;
+    let kind = Kind::write(value, out)?;
+    check_written(value, kind, out, start)
+}
+
+/// Does what [`check_to`] does, but skips the check if such a value has just passed it. Returns the `scratch_bytes`.
+pub(in crate::format) fn send_to<T: Serialize + DeserializeOwned>(
+    value: &T,
+    out: &mut BytesMut,
+) -> Result<usize> {
+    let start = out.len();
+    let kind = Kind::write(value, out)?;
+    if kind.has_passed(&out[start..]) {
+        return Ok(0);
+    }
+    Ok(check_written(value, kind, out, start)?.scratch_bytes)
+}
+
+/// Appends a value that was decoded from `bytes`, and returns whether it writes them again. If so, it has passed the check.
+pub(in crate::format) fn echoes<T: Serialize + DeserializeOwned>(
+    value: &T,
+    bytes: &[u8],
+    out: &mut BytesMut,
+) -> Result<bool> {
+    let start = out.len();
+    let kind = Kind::write(value, out)?;
+    let is_same = out[start..] == *bytes;
+    if is_same {
+        kind.remember(bytes);
+    }
+    Ok(is_same)
+}
+
+/// Checks a value whose encoding is in `out`, from `start` on.
+fn check_written<T: Serialize + DeserializeOwned>(
+    value: &T,
+    kind: Kind,
+    out: &mut BytesMut,
+    start: usize,
+) -> Result<RoundTrip<T>> {
     let Choice { reading, .. } = choose::<T>(&out[start..], DEPTH_MAX)
         .map_err(|error| Error::new(format_args!("its type cannot read it again: {error}")))?;
     // Two untagged variants may have the same bytes, so compare the variants too. Only a `Cow` may change its variant.
@@ -56,8 +95,9 @@ pub(in crate::format) fn check_to<T: Serialize + DeserializeOwned>(
         && !type_name::<T>().starts_with("alloc::borrow::Cow<");
     // Usually the copy writes the same bytes with the same types. That spares the digests, which take much longer.
     let end = out.len();
-    let again = write_to(&reading.value, out, DEPTH_MAX);
-    let is_exact = again.is_ok_and(|it| it.types == types) && out[start..end] == out[end..];
+    let again = Kind::write(&reading.value, out).ok().filter(|_| out[start..end] == out[end..]);
+    again.inspect(|it| it.remember(&out[end..]));
+    let is_exact = again.is_some_and(|it| it.types == kind.types);
     let scratch_bytes = out.len() - end;
     out.truncate(end);
     if is_twin || (!is_exact && is_unchanged(value, &reading.value)? == Some(false)) {

@@ -31,6 +31,7 @@ mod missing;
 mod other;
 #[deny(clippy::indexing_slicing)]
 mod outline;
+mod passed;
 #[deny(clippy::indexing_slicing)]
 mod read;
 mod tags;
@@ -45,7 +46,7 @@ mod write;
 
 #[cfg(test)]
 use choice::check;
-pub(super) use choice::{check_to, encode, encode_to, write_checked};
+pub(super) use choice::{check_to, echoes, encode, encode_to, send_to, write_checked};
 #[cfg(feature = "postcard")]
 pub(super) use digest::is_unchanged;
 pub(super) use tags::{DEPTH_MAX, STORED_DEPTH_MAX};

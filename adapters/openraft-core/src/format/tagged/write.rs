@@ -107,12 +107,14 @@ impl Writer {
     }
 
     fn long_number(&mut self, tag: u8, mut number: u128) {
-        self.push(tag);
+        // A number of 128 bits takes 19 bytes.
+        let (mut bytes, mut last) = ([tag; 20], 1);
         while number >= 0x80 {
-            self.push(number.to_le_bytes()[0] | 0x80);
-            number >>= 7;
+            bytes[last] = number.to_le_bytes()[0] | 0x80;
+            (number, last) = (number >> 7, last + 1);
         }
-        self.push(number.to_le_bytes()[0]);
+        bytes[last] = number.to_le_bytes()[0];
+        self.bytes.extend_from_slice(&bytes[..=last]);
     }
 
     // Inlining lets the compiler copy constant field names without calling `memcpy`.
@@ -124,7 +126,7 @@ impl Writer {
     }
 
     /// Begins a map with one key.
-    #[inline]
+    #[inline(always)]
     fn variant(&mut self, name: &'static str, variant: &str) -> Result<&mut Self> {
         self.typed("enum").typed(name).serialize_map(None)?.serialize_str(variant)?;
         Ok(self)
