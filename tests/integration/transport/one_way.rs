@@ -205,6 +205,18 @@ async fn a_peer_that_cannot_be_dialed_is_unreachable_although_it_opens_streams()
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_snapshot_for_a_peer_that_cannot_be_dialed_is_lost_and_the_status_says_why() {
+    let (network, [one, two]) = network_and_pair().await;
+    network.set(&url("two"), Endpoint::NeverConnects);
+    let body = raftwire::transport::SnapshotBody::empty();
+    let sent = one.transport.send_snapshot_in(raftwire::GroupId(0), TWO, &snapshot(9, 10), body);
+    sent.unwrap().outcome().await.unwrap_err();
+    wait_until("the status", || one.transport.status(TWO).is_reachable == Some(false)).await;
+    assert!(one.transport.status(TWO).reason.unwrap().contains("(dialed http://two:2380"));
+    assert_open(&one, &two);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_peer_is_unreachable_while_only_its_old_connections_work() {
     let (network, [one, two]) = network_and_pair().await;
     sleep(ms(5000)).await;
