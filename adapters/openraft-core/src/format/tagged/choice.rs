@@ -52,7 +52,7 @@ pub(in crate::format) fn check_to<T: Serialize + DeserializeOwned>(
     check_written(value, kind, out, start)
 }
 
-/// Does what [`check_to`] does, but skips the check if such a value has just passed it. Returns the `scratch_bytes`.
+/// Does what [`check_to`] does, but skips the check if such a value is known to pass it. Returns the `scratch_bytes`.
 pub(in crate::format) fn send_to<T: Serialize + DeserializeOwned>(
     value: &T,
     out: &mut BytesMut,

@@ -5,12 +5,14 @@
 
 use super::bulk;
 use super::tags::{Error, Result};
+use foldhash::quality::RandomState;
 use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 use serde::ser::{self, Serialize, Serializer};
 use std::any::type_name;
 use std::cell::RefCell;
 use std::collections::HashSet;
 use std::hash::{BuildHasher, Hash};
+use std::sync::LazyLock;
 
 /// The strings that belong to a type and are not data: the names of fields and variants.
 pub(super) type Names = HashSet<String>;
@@ -63,6 +65,13 @@ pub(in crate::format) fn is_unchanged<T: Serialize>(value: &T, copy: &T) -> Resu
 #[inline]
 pub(super) fn hash(value: impl Hash) -> u64 {
     mix(0, FxBuildHasher.hash_one(value))
+}
+
+/// Hashes the data of users. With [`hash`], whoever chooses the last bytes can make the earlier ones count for nothing.
+#[inline]
+pub(super) fn secret_hash(value: impl Hash) -> u64 {
+    static SEEDS: LazyLock<RandomState> = LazyLock::new(RandomState::default);
+    SEEDS.hash_one(value)
 }
 
 /// Combines two hashes. The last steps are those of SplitMix64, so that sums of results do not collide.
@@ -154,7 +163,7 @@ impl<'a> Digest<'a> {
     #[inline]
     fn text(self, bytes: &[u8]) -> u64 {
         match self.text {
-            Text::Exact => hash(bytes),
+            Text::Exact => secret_hash(bytes),
             Text::Wrapped => hash(bytes.is_empty()),
             Text::Computed if !self.sees_computed => hash(bytes.is_empty()),
             Text::Plain | Text::Computed => bytes.iter().map(hash).fold(0, u64::wrapping_add),

@@ -2,12 +2,12 @@
 //!
 //! The forwarder checks a command before it enters the log. But openraft passes the entry to the network without telling
 //! who has written it, and the application may have called `client_write` itself. So the network can recognize a command only by
-//! what it writes. That is enough, because the check depends on nothing else.
+//! what it writes. That is enough, because the check depends on nothing else, unless the type's `Deserialize` has a state.
 //!
 //! The table is only a cache. A value that it has lost is checked again.
 
 use super::choice::choose;
-use super::digest::hash;
+use super::digest::{hash, secret_hash};
 use super::tags::{DEPTH_MAX, Result};
 use super::write::write_to;
 use bytes::BytesMut;
@@ -55,7 +55,7 @@ impl Kind {
     }
 
     fn slot(self, bytes: &[u8]) -> (&'static AtomicU64, u64) {
-        let key = hash((self.types, self.variant, bytes));
+        let key = secret_hash((self.types, self.variant, bytes));
         // An empty slot has no bit set.
         (&SLOTS[(key >> (u64::BITS - SLOT_COUNT.ilog2())) as usize], key | 1)
     }
@@ -64,6 +64,7 @@ impl Kind {
 #[cfg(test)]
 mod tests {
     use crate::format::{Coder, SPARES, Serde};
+    use bytes::Bytes;
     use serde::de::DeserializeOwned;
     use serde::{Deserialize, Deserializer, Serialize};
     use std::cell::Cell;
@@ -113,6 +114,25 @@ mod tests {
             assert!(!is_sent(&Twins::Second(1)));
             assert!(!is_sent(&[Twins::Wider(1)]));
             assert!(!is_sent(&Changing(1)));
+        }
+    }
+
+    #[test]
+    fn chosen_bytes_hide_no_change_before_them() {
+        fn lowered<'de, D: Deserializer<'de>>(input: D) -> Result<Bytes, D::Error> {
+            let mut bytes = Vec::from(Bytes::deserialize(input)?);
+            bytes[0].make_ascii_lowercase();
+            Ok(bytes.into())
+        }
+        #[derive(Serialize, Deserialize)]
+        struct Name(#[serde(deserialize_with = "lowered")] Bytes);
+
+        // rustc-hash multiplies its state by 0 when it meets this word.
+        let word = 0xa409_3822_299f_31d0_u64.to_le_bytes();
+        for padding in 0..16 {
+            let rest = [vec![b'-'; 16 + padding], word.repeat(16)].concat();
+            let name = |first: &[u8]| Name([first, &rest].concat().into());
+            assert!(is_sent(&name(b"a")) && !is_sent(&name(b"A")), "{padding}");
         }
     }
 }
