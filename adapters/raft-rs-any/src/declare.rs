@@ -44,6 +44,8 @@ pub trait Drives<N>: RaftCrate {
     /// Calls `RawNode::step`. With an [`unmodified`](crate::declare_raft#an-unmodified-raft-rs) raft-rs, this also
     /// [recycles](RaftCrate::recycle) the list of entries of a leader's append.
     ///
+    /// In a message that you make for your own node, such as a proposal, leave `to` at 0.
+    ///
     /// # Errors
     ///
     /// The node has ignored the message, and goes on.
@@ -238,7 +240,6 @@ macro_rules! __declare_raft {
                 #[inline(always)]
                 fn apply(input: $crate::Input<Self>, node: &mut __raft::RawNode<__S>) -> __raft::Result<()> {
                     match input {
-                        $crate::Input::Message(it) if it.to() == 0 => return __raft::Result::Err(__raft::Error::StepPeerNotFound),
                         $crate::Input::Message(it) => <Self as $crate::Drives<_>>::step(node, it.into_message())?,
                         $crate::Input::Unreachable(replica) => node.report_unreachable(replica),
                         $crate::Input::Snapshot(replica, status) => node.report_snapshot(replica, status),

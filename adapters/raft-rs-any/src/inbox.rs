@@ -33,7 +33,7 @@ impl<R: RaftCrate> Inbox<R> {
 
 impl<R: RaftCrate> MessageHandler<WireMessage> for Inbox<R> {
     fn message(&self, host: MemberId, message: WireMessage) {
-        if message.lacks_entry() {
+        if message.is_malformed() {
             return;
         }
         self.repeats.hear(host, self.group, &message);

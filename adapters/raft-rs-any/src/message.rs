@@ -85,11 +85,14 @@ impl WireMessage {
         Self::join(fields, rest.iter().cloned())
     }
 
-    /// Whether this is a proposal or a read without an entry. raft-rs never sends one, and panics if it gets one.
+    /// Whether this is a message that raft-rs never sends, and that the node must not get.
+    ///
+    /// A message without a receiver would look like the node's own. A proposal or a read without an entry makes raft-rs panic.
     #[inline]
-    pub(crate) fn lacks_entry(&self) -> bool {
-        matches!(self.fields.head.message_type, MessageType::PROP | MessageType::READ_INDEX)
-            && self.entries.is_empty()
+    pub(crate) fn is_malformed(&self) -> bool {
+        let head = &self.fields.head;
+        let needs_entry = matches!(head.message_type, MessageType::PROP | MessageType::READ_INDEX);
+        head.to.0 == 0 || (needs_entry && self.entries.is_empty())
     }
 }
 

@@ -40,7 +40,7 @@ impl<R: RaftCrate> Inbox<R> {
             has_answer |=
                 matches!(message_type, MessageType::APP_RESP | MessageType::HEARTBEAT_RESP);
             self.repeats.hear(host, *group, message);
-            !message.lacks_entry()
+            !message.is_malformed()
         });
         if has_answer {
             lock(&self.unreachable).remove(&host);
