@@ -106,7 +106,7 @@ impl<M: 'static> TaskContext<M> {
             // The error of a late dial contains `DialTimeout`.
             located.map_err(|it| it.downcast().unwrap_or_else(ConnectionError::Dial))?
         };
-        self.check_dialed(peer.id, url, &socket)?;
+        self.check_dialed(peer.id, url, &socket, via.is_some())?;
         // Anyone may use the proxy, so its address must not count as that of the peer.
         if via.is_none() {
             let named = place.as_ref().map(|(_, address)| *address);
@@ -124,9 +124,13 @@ impl<M: 'static> TaskContext<M> {
         peer: MemberId,
         url: &PeerUrl,
         socket: &BoxSocket,
+        has_proxy: bool,
     ) -> Result<(), ConnectionError> {
         let config = &self.config;
-        if config.cleartext == Cleartext::Allow || !config.lacks_tls(socket, Some(url)) {
+        // TLS to a proxy does not protect the way from the proxy to the peer.
+        let is_plain_behind_proxy = has_proxy && !url.is_tls() && config.has_tls();
+        let lacks_tls = is_plain_behind_proxy || config.lacks_tls(socket, Some(url));
+        if config.cleartext == Cleartext::Allow || !lacks_tls {
             return Ok(());
         }
         let fact = match url.is_tls() {

@@ -27,6 +27,12 @@ impl Server {
         is_tunnel: bool,
     ) -> io::Result<BoxSocket> {
         let mut socket = dialer.direct(&self.address).await?;
+        // The embedder may encrypt with any library, so only a bare socket is certain to lack TLS.
+        if self.address.is_tls() && (*socket).as_tcp().is_some() {
+            return Err(io::Error::other(
+                "TransportConfig::dial has returned a socket without TLS",
+            ));
+        }
         let dialer = dialer.patient();
         match (is_tunnel, self.is_socks) {
             (false, _) => {}
