@@ -48,7 +48,7 @@ pub(in crate::format) fn check_to<T: Serialize + DeserializeOwned>(
     out: &mut BytesMut,
 ) -> Result<RoundTrip<T>> {
     let start = out.len();
-    let kind = Kind::write(value, out)?;
+    let kind = write_kind(value, out)?;
     check_written(value, kind, out, start)
 }
 
@@ -58,7 +58,7 @@ pub(in crate::format) fn send_to<T: Serialize + DeserializeOwned>(
     out: &mut BytesMut,
 ) -> Result<usize> {
     let start = out.len();
-    let kind = Kind::write(value, out)?;
+    let kind = write_kind(value, out)?;
     if kind.has_passed(&out[start..]) {
         return Ok(0);
     }
@@ -72,12 +72,19 @@ pub(in crate::format) fn echoes<T: Serialize + DeserializeOwned>(
     out: &mut BytesMut,
 ) -> Result<bool> {
     let start = out.len();
-    let kind = Kind::write(value, out)?;
+    let kind = write_kind(value, out)?;
     let is_same = out[start..] == *bytes;
     if is_same {
         kind.remember(bytes);
     }
     Ok(is_same)
+}
+
+/// Appends a value, and returns its kind.
+// The hash of types depends on the addresses of names, which may differ between inlined copies.
+#[inline(never)]
+fn write_kind<T: Serialize + DeserializeOwned>(value: &T, out: &mut BytesMut) -> Result<Kind> {
+    Kind::write(value, (choose::<T> as *const ()).addr(), out)
 }
 
 /// Checks a value whose encoding is in `out`, from `start` on.
@@ -95,7 +102,7 @@ fn check_written<T: Serialize + DeserializeOwned>(
         && !type_name::<T>().starts_with("alloc::borrow::Cow<");
     // Usually the copy writes the same bytes with the same types. That spares the digests, which take much longer.
     let end = out.len();
-    let again = Kind::write(&reading.value, out).ok().filter(|_| out[start..end] == out[end..]);
+    let again = write_kind(&reading.value, out).ok().filter(|_| out[start..end] == out[end..]);
     again.inspect(|it| it.remember(&out[end..]));
     let is_exact = again.is_some_and(|it| it.types == kind.types);
     let scratch_bytes = out.len() - end;

@@ -6,13 +6,11 @@
 //!
 //! The table is only a cache. A value that it has lost is checked again.
 
-use super::choice::choose;
 use super::digest::{hash, secret_hash};
 use super::tags::{DEPTH_MAX, Result};
 use super::write::write_to;
 use bytes::BytesMut;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use std::mem::discriminant;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -30,15 +28,15 @@ pub(super) struct Kind {
 }
 
 impl Kind {
-    /// Appends `value` to `out`, and returns its kind.
-    // The hash of types depends on the addresses of names, which may differ between inlined copies.
-    #[inline(never)]
-    pub(super) fn write<T: Serialize + DeserializeOwned>(
+    /// Appends `value` to `out`, and returns its kind. `reader` is the address of the function that decodes a `T`.
+    ///
+    /// That address tells the types apart. If two types share it, they also share the code that reads them.
+    #[inline]
+    pub(super) fn write<T: Serialize>(
         value: &T,
+        reader: usize,
         out: &mut BytesMut,
     ) -> Result<Self> {
-        // This address tells the types apart. If two types share it, they also share the code that reads them.
-        let reader = (choose::<T> as *const ()).addr();
         let types = write_to(value, out, DEPTH_MAX)?.types;
         Ok(Self { types, variant: hash((reader, discriminant(value))) })
     }
