@@ -54,8 +54,9 @@ impl Kind {
 
     fn slot(self, bytes: &[u8]) -> (&'static AtomicU64, u64) {
         let key = secret_hash((self.types, self.variant, bytes));
-        // An empty slot has no bit set.
-        (&SLOTS[(key >> (u64::BITS - SLOT_COUNT.ilog2())) as usize], key | 1)
+        let index = usize::try_from(key % SLOT_COUNT as u64).unwrap_or(0);
+        // An empty slot holds 0, so no key may be 0.
+        (&SLOTS[index], key | 1)
     }
 }
 
