@@ -170,8 +170,8 @@ mod strangers {
         while puts < 100 || refused.iter().any(|count| count.load(Ordering::Relaxed) < 10) {
             cluster[leader].put("key", puts.to_string());
             puts += 1;
+            assert_eq!(answered.load(Ordering::Relaxed), 0);
         }
-        assert_eq!(answered.load(Ordering::Relaxed), 0);
         assert_eq!(cluster.leader(), leader);
         let valid = Tls::new(authority.issue("valid", &[])).unwrap();
         let answer = driver.handle().block_on(ask(address, &valid));
