@@ -51,8 +51,8 @@ pub trait Drives<N>: RaftCrate {
     /// The node has ignored the message, and goes on.
     /// A message for another replica, such as an earlier one on this host, fails with `StepPeerNotFound`.
     ///
-    /// A proposal that was sent to this node fails with `ProposalDropped` unless the node leads. raft-rs would pass it on to the
-    /// next leader, also after it has waited in a socket for seconds. It could then replace a newer value.
+    /// A proposal from another node fails with `ProposalDropped` if this node is not the leader. raft-rs would forward the
+    /// proposal to the new leader, even if it is several seconds old. The old write could then overwrite a newer one.
     fn step(node: &mut N, message: Self::Message) -> Result<(), Self::Error>;
 
     #[doc(hidden)]
@@ -223,7 +223,7 @@ macro_rules! __declare_raft {
             impl<__S: __raft::Storage> $crate::Drives<__raft::RawNode<__S>> for $name {
                 #[inline(always)]
                 fn step(node: &mut __raft::RawNode<__S>, message: __pb::Message) -> __raft::Result<()> {
-                    // A message that the application has made for its own node has no receiver.
+                    // `to` is 0 in the application's local messages. Only messages from other nodes need these checks.
                     if message.to != 0 {
                         // raft-rs does not check this. A replica would take over the log or vote of its predecessor.
                         if message.to != node.raft.id {

@@ -87,7 +87,7 @@ impl WireMessage {
 
     /// Whether this is a message that raft-rs never sends, and that the node must not get.
     ///
-    /// A message without a receiver would look like the node's own. A proposal or a read without an entry makes raft-rs panic.
+    /// A message whose `to` is 0 would be mistaken for a local message. A proposal or a read without an entry makes raft-rs panic.
     #[inline]
     pub(crate) fn is_malformed(&self) -> bool {
         let head = &self.fields.head;

@@ -55,7 +55,7 @@ mod tests {
         let file_has =
             |mark: &[u8]| fs::read(&path).unwrap().windows(mark.len()).any(|it| it == mark);
         let database = Database::open(&path, &Options::default()).unwrap();
-        // Each removed value is longer than two steps, so a step resumes at a page with marks.
+        // Erasing one removed value takes more than two steps. So a later step starts in the middle of that value.
         let removed = REMOVED.repeat(5 * STEP_BYTES / 2 / REMOVED.len());
         let mut removal = Batch::new();
         for bucket in ["first", "second"] {
@@ -67,7 +67,7 @@ mod tests {
         }
         database.commit(removal).unwrap();
 
-        // The earlier phases would overwrite or cut off most of the free pages.
+        // Start the defragmentation at its erase phase. The phases before it would reuse or truncate most of the free pages.
         let mut state = Defragmentation::default();
         state.phase = Phase::Erase(0);
         for step in 0..2 {

@@ -107,7 +107,7 @@ impl<T> CommandEncoder<'_, T> {
         self.encode(command).and_then(|bytes| self.coder.decodable(bytes))
     }
 
-    /// Returns whether a command that was decoded from `bytes` has them as its encoding.
+    /// Encodes a command that was decoded from `bytes`, and returns whether the result equals `bytes`.
     pub(crate) fn echoes(&mut self, command: &T, bytes: &[u8]) -> Result<bool, BoxError> {
         match self.coder.shortcuts {
             Some(it) => Ok(self.append(|buffer| (it.echoes)(command, bytes, buffer))?.1),

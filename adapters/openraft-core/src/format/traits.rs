@@ -47,7 +47,7 @@ pub trait Format<T> {
     #[doc(hidden)]
     const CHECK: Option<Check<T>> = None;
 
-    /// Cheaper forms of the check, for a format that remembers which values have passed it.
+    /// Functions that skip the round-trip check for values that have already passed it. Only `Serde` has them.
     #[doc(hidden)]
     const SHORTCUTS: Option<Shortcuts<T>> = None;
 
@@ -72,12 +72,12 @@ pub struct RoundTrip<T> {
     pub(super) scratch_bytes: usize,
 }
 
-/// The functions of a format that remembers its checks. Applications do not need this type.
+/// The functions of a format that caches the results of its round-trip check. Applications do not need this type.
 #[derive(Debug)]
 pub struct Shortcuts<T> {
-    /// Does what the check does, for a caller that needs no copy. Returns the `scratch_bytes`.
+    /// Appends a value's encoding, and fails if the value would arrive changed. Returns the size of the temporary space that it used.
     pub(super) send: fn(&T, &mut BytesMut) -> Result<usize, BoxError>,
-    /// Appends a value that was decoded from the given bytes, and returns whether it writes them again.
+    /// Encodes a value that was decoded from the given bytes, and returns whether the result equals those bytes.
     pub(super) echoes: fn(&T, &[u8], &mut BytesMut) -> Result<bool, BoxError>,
 }
 

@@ -134,9 +134,9 @@ fn the_scrub_finds_a_flipped_byte_that_nobody_reads() {
 
 #[test]
 fn the_scrub_reads_to_the_end_of_a_large_file() {
-    // The only member compares no hashes with others, so only the scrub reads the value.
+    // A single member has no peer to compare hashes with. So only the scrub can find the damage.
     let cluster = Cluster::new(1, &[]).run_ours();
-    // The damage lies behind the 1 MiB that the scrub reads between two pauses.
+    // The scrub pauses after each MiB. Put the damage after the first MiB, so that the scrub must resume to find it.
     cluster[1].put("account", " ".repeat(1_300_000) + RIGHT);
     until("a commit", || places(&fs::read(file(&cluster, 1)).unwrap(), RIGHT).pop());
     flip(&cluster);

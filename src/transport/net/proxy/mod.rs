@@ -30,7 +30,8 @@ use std::sync::Arc;
 /// The variables mean what they mean to Go and etcd: a peer that has a proxy is never dialed directly.
 /// `localhost`, loopback addresses and Unix sockets never get a proxy.
 /// The URL of a proxy begins with `http`, `https`, `socks5` or `socks5h`, and may have a user and a password.
-/// A proxy with `https` is dialed like a peer with `https`. So it needs TLS settings that trust it, and that offer no `h2`.
+/// The transport connects to an `https` proxy with its TLS settings for peers.
+/// Those settings must trust the proxy's certificate, and must not offer `h2` through ALPN.
 ///
 /// An HTTP proxy reads the requests to a peer with `http`. Then there is no [duplex](crate::transport::TransportConfig::is_duplex), and
 /// a snapshot is one request. Peers with `https` need `CONNECT`, and so do [calls](crate::transport::Transport::call).

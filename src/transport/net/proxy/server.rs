@@ -9,7 +9,7 @@ use std::fmt;
 
 /// A proxy. Neither `Display` nor `Debug` shows its user or its password.
 pub(super) struct Server {
-    /// Where the proxy listens. The scheme is `https` if it needs TLS. Otherwise it is `http`, which means TCP to a dialer.
+    /// Where the proxy listens. The scheme is `https` for a proxy with TLS, and `http` for plain TCP, also with SOCKS.
     pub(super) address: PeerUrl,
     pub(super) is_socks: bool,
     /// The user and the password.

@@ -27,7 +27,7 @@ impl Server {
         is_tunnel: bool,
     ) -> io::Result<BoxSocket> {
         let mut socket = dialer.direct(&self.address).await?;
-        // The embedder may encrypt with any library, so only a bare socket is certain to lack TLS.
+        // Refuse only a plain `TcpStream`. Any other socket type may come from the application's own TLS library.
         if self.address.is_tls() && (*socket).as_tcp().is_some() {
             return Err(io::Error::other(
                 "TransportConfig::dial has returned a socket without TLS",

@@ -52,7 +52,10 @@ pub(in crate::format) fn check_to<T: Serialize + DeserializeOwned>(
     check_written(value, kind, out, start)
 }
 
-/// Does what [`check_to`] does, but skips the check if such a value is known to pass it. Returns the `scratch_bytes`.
+/// Appends the encoding of `value`. Fails if the value would arrive changed.
+///
+/// Unlike [`check_to`], this skips the trial decoding if an equal value has already passed it.
+/// Returns how many bytes of `out` the check has used as temporary space.
 pub(in crate::format) fn send_to<T: Serialize + DeserializeOwned>(
     value: &T,
     out: &mut BytesMut,
@@ -65,7 +68,9 @@ pub(in crate::format) fn send_to<T: Serialize + DeserializeOwned>(
     Ok(check_written(value, kind, out, start)?.scratch_bytes)
 }
 
-/// Appends a value that was decoded from `bytes`, and returns whether it writes them again. If so, it has passed the check.
+/// Encodes a value that was decoded from `bytes`, and returns whether the result equals `bytes`.
+///
+/// If they are equal, the value counts as checked.
 pub(in crate::format) fn echoes<T: Serialize + DeserializeOwned>(
     value: &T,
     bytes: &[u8],
@@ -80,8 +85,8 @@ pub(in crate::format) fn echoes<T: Serialize + DeserializeOwned>(
     Ok(is_same)
 }
 
-/// Appends a value, and returns its kind.
-// The hash of types depends on the addresses of names, which may differ between inlined copies.
+/// Appends the encoding of a value, and returns the hashes of its types and its variant.
+// Do not inline this function. It hashes the addresses of type names, and each inlined copy could have other addresses.
 #[inline(never)]
 fn write_kind<T: Serialize + DeserializeOwned>(value: &T, out: &mut BytesMut) -> Result<Kind> {
     Kind::write(value, (choose::<T> as *const ()).addr(), out)

@@ -67,7 +67,9 @@ pub(super) fn hash(value: impl Hash) -> u64 {
     mix(0, FxBuildHasher.hash_one(value))
 }
 
-/// Hashes the data of users. With [`hash`], whoever chooses the last bytes can make the earlier ones count for nothing.
+/// Hashes users' data with a random seed.
+///
+/// [`hash`] has no seed, so a user could choose bytes that cause a collision.
 #[inline]
 pub(super) fn secret_hash(value: impl Hash) -> u64 {
     static SEEDS: LazyLock<RandomState> = LazyLock::new(RandomState::default);

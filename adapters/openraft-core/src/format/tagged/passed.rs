@@ -1,10 +1,11 @@
-//! Remembers which values have passed the check, so that a leader does not decode a command again when it sends the entry.
+//! A cache of the values that have passed the round-trip check.
 //!
-//! The forwarder checks a command before it enters the log. But openraft passes the entry to the network without telling
-//! who has written it, and the application may have called `client_write` itself. So the network can recognize a command only by
-//! what it writes. That is enough, because the check depends on nothing else, unless the type's `Deserialize` has a state.
+//! The forwarder checks a command before the command enters the log. Later, openraft passes the entry to the network.
+//! The network cannot tell whether the forwarder has checked that entry, because the application may also call `client_write`.
+//! So the network looks the command up here, by its encoded bytes and its types. If it finds the command, it skips the check.
 //!
-//! The table is only a cache. A value that it has lost is checked again.
+//! The result of the check depends only on those bytes and types, unless the type's `Deserialize` has a state.
+//! A new value may replace an older one in the cache. The older value is then checked again.
 
 use super::digest::{hash, secret_hash};
 use super::tags::{DEPTH_MAX, Result};
@@ -14,23 +15,23 @@ use serde::Serialize;
 use std::mem::discriminant;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// With 256 writes under way, 3 % of them lose their slot before they are sent.
+/// The size of the cache. With 256 concurrent writes, about 3 % of the commands are replaced before they are sent.
 const SLOT_COUNT: usize = 4096;
 
 static SLOTS: [AtomicU64; SLOT_COUNT] = [const { AtomicU64::new(0) }; SLOT_COUNT];
 
-/// A hash of all that the check sees of a value, except for its bytes.
+/// The hashes of a value's types and variant. Together with the encoded bytes, they form the key of the cache.
 #[derive(Clone, Copy)]
 pub(super) struct Kind {
     pub(super) types: u64,
-    /// Two untagged variants may have the same bytes and the same types.
+    /// The key needs the variant, because two untagged variants may have the same bytes and the same types.
     variant: u64,
 }
 
 impl Kind {
     /// Appends `value` to `out`, and returns its kind. `reader` is the address of the function that decodes a `T`.
     ///
-    /// That address tells the types apart. If two types share it, they also share the code that reads them.
+    /// The address serves as the id of `T`. If the compiler gives two types the same function, they also decode in the same way.
     #[inline]
     pub(super) fn write<T: Serialize>(
         value: &T,
@@ -41,7 +42,7 @@ impl Kind {
         Ok(Self { types, variant: hash((reader, discriminant(value))) })
     }
 
-    /// Records that `bytes` decode to a value of this kind, which writes the same bytes again.
+    /// Marks a value as checked. The value must have been decoded from `bytes`, and must encode to `bytes` again.
     pub(super) fn remember(self, bytes: &[u8]) {
         let (slot, key) = self.slot(bytes);
         slot.store(key, Relaxed);
@@ -88,7 +89,7 @@ mod tests {
             let forwarded = coder.at_leader((coder.encode)(&Add(!number)).unwrap()).unwrap();
             assert!(is_sent(&own) && is_sent(&forwarded));
         }
-        // Other tests share the table, and may take a few slots.
+        // Other tests use the same cache, and may replace a few of these values.
         assert!((2000..2500).contains(&DECODED.get()), "{}", DECODED.get());
     }
 
@@ -126,7 +127,7 @@ mod tests {
         #[derive(Serialize, Deserialize)]
         struct Name(#[serde(deserialize_with = "lowered")] Bytes);
 
-        // rustc-hash multiplies its state by 0 when it meets this word.
+        // These 8 bytes reset the state of rustc-hash to 0, so earlier bytes no longer affect its result.
         let word = 0xa409_3822_299f_31d0_u64.to_le_bytes();
         for padding in 0..16 {
             let rest = [vec![b'-'; 16 + padding], word.repeat(16)].concat();

@@ -143,7 +143,7 @@ fn a_member_raises_its_limit_of_open_files_to_the_hard_one() {
     let metrics = http_get(&site.client_address, "/metrics").1;
     assert_eq!(metrics.lines().find_map(|line| line.strip_prefix("process_max_fds ")), Some("512"));
 
-    // The soft limit would leave only 10 places for clients.
+    // With the soft limit, the member would accept only 10 client connections.
     let mut open: Vec<_> = (0..20).map(|_| Connection::new(&site.client_address, 65_535)).collect();
     for connection in &mut open {
         connection.call(RANGE, &[], &plain(&all())).message::<RangeResponse>();

@@ -19,7 +19,7 @@ use tokio::time::sleep;
 
 /// Each removed value consists of repetitions of this.
 const MARK: &[u8] = b"<secret>";
-/// A value that is never removed consists of repetitions of this.
+/// The marker in a value that the test never removes.
 const KEPT_MARK: &[u8] = b"<public>";
 
 fn database(host: &Host) -> Vec<u8> {
@@ -107,13 +107,13 @@ fn a_snapshot_for_a_follower_has_no_removed_value() {
     run_on_three(4, "--snapshot-count=20 --snapshot-catchup-entries=10", async |cluster, seed| {
         let (leader, followers) = roles(cluster);
         let (behind, down) = (followers[0], followers[0].take_down());
-        // Once the leader misses the follower, it neither keeps entries nor prepares a snapshot for it.
+        // Wait until the leader sees the follower as down. The leader then keeps no entries and prepares no snapshot for it.
         sleep(ms(3000)).await;
         let has = |host: &Host, mark: &[u8]| has_any(&database(host), &[mark.to_vec()]);
         let client = &mut Client::at(cluster, leader.number);
         must_succeed(client, "KV/Put", plain_put("kept", KEPT_MARK.repeat(400))).await;
         let key = |number: usize| format!("k{number}");
-        // The puts and deletions are many more entries than the leader keeps.
+        // Write more entries than the leader keeps, so that the follower needs a snapshot.
         let count = 80;
         for number in 0..count {
             let value = MARK.repeat([1, 10, 400, 3000][number % 4]);
@@ -126,7 +126,7 @@ fn a_snapshot_for_a_follower_has_no_removed_value() {
         }
         let revision = client.revision().await.unwrap();
         compact_at(client, revision, true).await.unwrap();
-        // Without a defragmentation, the leader's free pages keep the marks. The copy must leave them out.
+        // Without a defragmentation, the leader's free pages still contain removed values. The snapshot must not contain them.
         let is_defragmented = seed % 2 == 0;
         if is_defragmented {
             for host in [followers[1], leader] {
