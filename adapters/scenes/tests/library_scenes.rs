@@ -47,6 +47,7 @@ tests! {
     raft_rs_gets_a_large_entry_over_a_slow_link_without_many_copies: "large-probe";
     writes_that_are_repeated_while_the_leader_is_dead_are_applied_once: "repeated-writes";
     a_write_that_was_given_up_replaces_no_newer_value: "newer-values", "frozen-leader";
+    a_leader_that_wakes_up_appends_no_old_proposals: "frozen-leader-of-two";
     a_burst_keeps_its_order_during_a_slow_sync_and_with_mixed_sizes:
         "burst-in-stall", "mixed-burst";
     small_writes_do_not_wait_for_a_large_answer: "large-answer";

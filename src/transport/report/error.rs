@@ -62,6 +62,8 @@ pub enum ConnectionError {
     Io(io::Error),
     /// The peer sent nothing for this long.
     ReadTimeout(Duration),
+    /// This process has not read the stream for this long. So the unread messages may be too old, and are dropped.
+    Stale(Duration),
     /// The peer sent less than 64 KiB of an HTTP body in this time.
     SlowBody(Duration),
     /// The socket accepted nothing for this long.
@@ -150,6 +152,9 @@ impl fmt::Display for ConnectionError {
             }
             Self::Io(error) => write!(f, "socket failed: {error}"),
             Self::ReadTimeout(timeout) => write!(f, "nothing received for {timeout:?}"),
+            Self::Stale(timeout) => {
+                write!(f, "not read for {timeout:?}: this process was frozen, or its runtime blocked")
+            }
             Self::SlowBody(timeout) => write!(f, "less than 64 KiB received in {timeout:?}"),
             Self::WriteTimeout(timeout) => write!(f, "the socket accepted nothing for {timeout:?}"),
             Self::Closed => f.write_str("closed by the peer"),
@@ -229,7 +234,7 @@ impl ConnectionError {
             | Self::InvalidCompression(_) => Fault::Peer,
             Self::Decode(error) => error.fault(),
             Self::Panicked | Self::Aborted => Fault::Caller,
-            Self::Snapshot(_) => Fault::Local,
+            Self::Snapshot(_) | Self::Stale(_) => Fault::Local,
             Self::Replaced
             | Self::Idle
             | Self::Stopped

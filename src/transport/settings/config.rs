@@ -410,6 +410,7 @@ pub struct Timeouts {
     /// How long an incoming stream may be silent. 5 s by default, which is three heartbeat periods.
     ///
     /// If all streams from a peer time out, the streams to it end too, because the peer may be dead.
+    /// In a dialect of raftwire, a `message` stream also ends if this process was frozen for that long. Its unread proposals are dropped.
     ///
     /// If it is shorter than the peer's heartbeat period, idle streams end. If it is longer, a dead peer is
     /// detected later. etcd has no such timeout since 3.5.

@@ -49,6 +49,10 @@ pub(super) struct Delivery<'a, M: TransportMessage> {
     counters: &'a StreamCounters,
     /// The stream has the answers on a duplex connection. It may be silent, and end between any two frames.
     is_answers: bool,
+    /// The stream ends if this process has not read it for the read timeout, for example because the process was frozen.
+    ///
+    /// The socket may then hold proposals whose clients have long given up. In etcd's dialects, the stream delivers them.
+    ends_when_stale: bool,
     /// Bytes that were read together with the response head, and still have to be decoded.
     early: Bytes,
     /// Reads the body of a compressed stream. `decoder` then gets only frames.
@@ -107,6 +111,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             kind,
             counters: peer.counters(kind),
             is_answers: false,
+            ends_when_stale: kind == StreamKind::Message && context.identity.dialect.is_some(),
             early,
             #[cfg(feature = "compression")]
             decompression: None,
@@ -132,7 +137,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
     ) -> Self {
         let codec = context.identity.codec(StreamKind::Message);
         let mut delivery = Self::new(context, peer, codec, Body::chunked(), pool, early);
-        delivery.is_answers = true;
+        (delivery.is_answers, delivery.ends_when_stale) = (true, false);
         delivery
     }
 
@@ -325,6 +330,11 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
         socket: &BoxSocket,
         cx: &mut Context<'_>,
     ) -> Result<Delivered, ConnectionError> {
+        if self.ends_when_stale
+            && let Some(timeout) = self.timeout.overdue_at(now)
+        {
+            return Err(ConnectionError::Stale(timeout));
+        }
         self.context.emit(&Event::Read { peer: self.peer.id, kind: self.kind });
         self.counters.read(bytes);
         self.peer.progress.read(self.kind.into(), bytes);

@@ -37,6 +37,11 @@ pub(super) fn fixed(name: &str) -> Option<Scene> {
             let freeze = Event::Freeze { who: Who::Leader, ms: 4000 };
             return Some(impatient(Habit::MovesOn { after_ms: 1000 }, freeze));
         }
+        "frozen-leader-of-two" => {
+            let events = vec![Event::Leave, Event::Freeze { who: Who::Leader, ms: 20_000 }];
+            let habit = Habit::Repeats { after_ms: 500 };
+            return Some(Scene { habit, events, sync_ms: 100, ..Scene::plain(Raft::RaftRs) });
+        }
         "burst-in-stall" => (Raft::RaftRs, None, burst(30, [100 << 10; 2], 26, 800)),
         "mixed-burst" => (Raft::Openraft010, None, burst(60, [100, 20_000], 0, 0)),
         "large-answer" => {
