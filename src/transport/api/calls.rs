@@ -131,8 +131,8 @@ impl<M: TransportMessage> Transport<M> {
                     answer(handler, Call { from: to, group, request, reply: None }, bytes_max).await
                 }
                 CallHandler::Ordered(handler) => {
-                    let calls = OpenCalls::new(bytes_max);
-                    handler(vec![calls.open(0, (to, group), request, None)].drain(..));
+                    let calls = OpenCalls::new(bytes_max, false);
+                    handler(Vec::from_iter(calls.open(0, (to, group), request, None)).drain(..));
                     let answer = poll_fn(|cx| {
                         let mut answer = Poll::Pending;
                         calls.take_ready(cx.waker(), |it| answer = Poll::Ready((it.1, it.2)));
@@ -160,12 +160,12 @@ impl<M: TransportMessage> Transport<M> {
     /// Returns the link to a peer. Starts a new one if the last one has ended, or has missed a link heartbeat.
     pub(super) fn link(&self, peer: &Arc<Peer>) -> Arc<CallLink> {
         let mut last = lock(&peer.calls.link);
-        let silence_max = self.config.timeouts.heartbeat * 3 / 2;
-        if let Some(link) = last.as_ref().filter(|link| link.takes_calls(silence_max)) {
+        if let Some(link) = last.as_ref().filter(|link| link.takes_calls()) {
             return link.clone();
         }
         let refused_at = last.as_ref().and_then(|link| link.refused_at());
-        let link = last.insert(Arc::new(CallLink::new())).clone();
+        let silence_max = self.config.timeouts.heartbeat * 3 / 2;
+        let link = last.insert(Arc::new(CallLink::new(silence_max))).clone();
         let mut links = lock(&peer.calls.links);
         links.retain(|it| it.strong_count() > 0);
         links.push(Arc::downgrade(&link));

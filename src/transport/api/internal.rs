@@ -4,7 +4,7 @@ use crate::error::EncodeErrorKind::{Entries, Limit};
 use crate::raftpb::RaftMessage;
 use crate::transport::calls::Call;
 use crate::transport::calls::handlers::CallHandler;
-use crate::transport::calls::link::{ORDERED, Ordered, Sink};
+use crate::transport::calls::ordered::Ordered;
 use crate::transport::peer::contact::{KindChange, Membership, dial_details};
 use crate::transport::report::call_error::{CallError, CallErrorKind, Texts};
 use crate::transport::send::PipelineLane;
@@ -16,7 +16,10 @@ use crate::{GroupId, MemberId};
 use bytes::Bytes;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
+use tokio::time::Instant;
 
+pub use crate::transport::calls::ordered::{CallResult, OrderedCaller};
+pub use crate::transport::calls::replies::Answers;
 pub use crate::transport::net::proxy::{Dialer, Purpose, Via};
 pub use crate::transport::net::timer::LazyTimer;
 pub use crate::transport::peer::outlet::{AppendWay, Outlet, PeerLifetime};
@@ -156,22 +159,29 @@ impl<M: TransportMessage> Transport<M> {
         self.handlers.set(name, &CallHandler::Ordered(Arc::new(handler)));
     }
 
-    /// Begins a call that overtakes no earlier ordered call to this peer and group. Returns its id.
+    /// Begins a call that overtakes no earlier call of `caller` to this peer and group. Returns its id.
     ///
-    /// `sink` later gets `token` and the result, in the task of the connection. An answer of up to 2 KiB shares its memory with
-    /// others. The call has no timeout: see [`withdraw_call`](Self::withdraw_call).
+    /// The caller's sink later gets `token` and the result. An answer of up to 2 KiB shares its memory with
+    /// others. The call has no timeout: see [`withdraw_call`](Self::withdraw_call). `now` is the current time.
     ///
     /// # Errors
     ///
     /// The call has not begun. If earlier calls wait for a silent connection, withdraw them, and begin them again.
     pub fn begin_ordered_call(
         &self,
-        (to, group): (MemberId, GroupId),
-        name: &str,
-        request: Bytes,
-        (sink, token): (&Sink, u64),
+        caller: &mut OrderedCaller,
+        receiver @ (to, group): (MemberId, GroupId),
+        request: &Bytes,
+        token: u64,
+        now: Instant,
     ) -> Result<u64, CallErrorKind> {
-        self.check_call(name, &request)?;
+        self.check_call(&caller.name, request)?;
+        let last = caller.last.as_ref().filter(|it| it.0 == receiver);
+        if let Some(link) = last.and_then(|it| it.1.upgrade())
+            && let Ok(id) = link.begin(caller, (group, token), request, Some(now))
+        {
+            return Ok(id);
+        }
         let peer = self.peers.receiver(to).ok_or(ConnectionError::Stopped)?;
         let link = self.link(&peer);
         let links = lock(&peer.calls.links);
@@ -179,10 +189,8 @@ impl<M: TransportMessage> Transport<M> {
         if older.filter_map(Weak::upgrade).any(|it| it.has_unsent(group)) {
             return Err(ConnectionError::Replaced.into());
         }
-        // Take the id under the lock, so that ordered calls are queued in the order of their ids.
-        let id = ORDERED | peer.calls.last_ordered.fetch_add(1, Ordering::Relaxed);
-        link.begin(id, name, request, Ordered { group, sink: sink.clone(), token })?;
-        Ok(id)
+        caller.last = Some((receiver, Arc::downgrade(&link)));
+        link.begin(caller, (group, token), request, None)
     }
 
     /// Withdraws an ordered call if its handler cannot have run, and returns whether it has done so. The sink then gets no result.
@@ -191,14 +199,14 @@ impl<M: TransportMessage> Transport<M> {
     #[must_use]
     pub fn withdraw_call(
         &self,
+        caller: &OrderedCaller,
         (to, group): (MemberId, GroupId),
-        id: u64,
-        (sink, token): (&Sink, u64),
+        (id, token): (u64, u64),
         cancels: bool,
     ) -> bool {
         let Some(peer) = self.peers.receiver(to) else { return false };
         let (links, caller) =
-            (lock(&peer.calls.links), Ordered { group, sink: sink.clone(), token });
+            (lock(&peer.calls.links), Ordered { group, sink: caller.sink.clone(), token });
         links.iter().filter_map(Weak::upgrade).any(|link| link.withdraw(id, &caller, cancels))
     }
 

@@ -28,6 +28,8 @@ use tokio::task::JoinSet;
 /// After each poll, the list of arrived calls shrinks to this capacity.
 const KEPT_CALLS_MAX: usize = 1024;
 
+const SAME_ID: NoFrame = NoFrame::Invalid("two calls have the same id");
+
 /// Answers the calls of `from` until the connection ends. Dropping this future aborts their handlers.
 ///
 /// `bytes_max` is the limit of both members.
@@ -49,7 +51,7 @@ pub(crate) async fn serve_calls<M>(
         has_request: false,
         handler: None,
         arrived: Vec::new(),
-        ordered: OpenCalls::new(bytes_max),
+        ordered: OpenCalls::new(bytes_max, true),
         inbox: Inbox::new(bytes_max),
         outbox: Outbox::default(),
         running: BTreeMap::new(),
@@ -114,7 +116,10 @@ impl<M> Callee<'_, M> {
             }
             self.running.remove(&id);
         }
-        duplex.write(cx, |out| self.outbox.encode(out, |_| {}))
+        duplex.write(cx, |out| {
+            self.ordered.take_frames(out);
+            self.outbox.encode(out, |_| {});
+        })
     }
 
     fn collect_ordered(&mut self, cx: &Context<'_>) {
@@ -133,7 +138,7 @@ impl<M> Callee<'_, M> {
             return handler(self.arrived.drain(..));
         }
         // The caller has switched to a newer connection. Refuse these calls, because later calls may already have run.
-        for (_, id) in self.arrived.drain(..).filter_map(|call| call.reply) {
+        for id in self.arrived.drain(..).filter_map(|call| Some(call.reply?.id)) {
             if self.ordered.cancel(id) {
                 self.outbox.push(id, FrameHead::Answer(Status::Busy), Bytes::new(), None);
             }
@@ -149,13 +154,17 @@ impl<M> Callee<'_, M> {
         match self.inbox.decode(input, |bytes| room.windows.try_take(bytes))? {
             Arrived::Nothing => {}
             Arrived::Whole { id, head: FrameHead::Request { group, name }, body } => {
-                if self.running.contains_key(&id) || self.ordered.contains(id) {
-                    return Err(NoFrame::Invalid("two calls have the same id"));
-                }
                 if self.handler.as_ref().is_none_or(|(last, _)| *last != name) {
                     self.pass_on_ordered(peer);
                     let found = self.context.call_handlers.find(&name);
                     self.handler = found.map(|handler| (name.clone(), handler));
+                }
+                // For an ordered call that is accepted, `open` checks the id.
+                let is_ordered = matches!(self.handler, Some((_, CallHandler::Ordered(_))));
+                if self.running.contains_key(&id)
+                    || (!(is_ordered && body.is_some()) && self.ordered.contains(id))
+                {
+                    return Err(SAME_ID);
                 }
                 let mut refuse = |status| {
                     self.outbox.push(id, FrameHead::Answer(status), Bytes::new(), None);
@@ -170,7 +179,7 @@ impl<M> Callee<'_, M> {
                 self.has_request = true;
                 let CallHandler::Task(handler) = handler else {
                     let call = self.ordered.open(id, (self.from, group), request, Some(window));
-                    self.arrived.push(call);
+                    self.arrived.push(call.ok_or(SAME_ID)?);
                     return Ok(());
                 };
                 let (cancel, canceled) = oneshot::channel();

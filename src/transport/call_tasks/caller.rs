@@ -3,10 +3,10 @@
 //! `calls/link.rs` holds the open calls, and `calls/duplex.rs` has the socket.
 
 use crate::transport::calls::duplex::Duplex;
-use crate::transport::calls::frame::class_of;
+use crate::transport::calls::frame::{FrameHead, class_of};
 use crate::transport::calls::handlers::ERROR_BYTES_MAX;
-use crate::transport::calls::inbox::{Arrived, Inbox};
-use crate::transport::calls::link::CallLink;
+use crate::transport::calls::inbox::{Arrived, Inbox, NoFrame};
+use crate::transport::calls::link::{Answered, CallLink};
 use crate::transport::context::TaskContext;
 use crate::transport::net::proxy::Purpose;
 use crate::transport::peer::Peer;
@@ -108,6 +108,7 @@ impl CallerTask {
         let mut inbox = Inbox::new(bytes_max.max(ERROR_BYTES_MAX));
         // The length of an incomplete frame, which each poll sees again.
         let mut known_bytes = 0;
+        let (mut endings, mut answered) = (Vec::new(), Answered::default());
         let error = poll_fn(|cx| {
             if link.should_yield() {
                 cx.waker().wake_by_ref();
@@ -123,13 +124,33 @@ impl CallerTask {
                     Some(())
                 })?;
                 known_bytes = 0;
-                if let Arrived::Whole { .. } = received {
-                    peer.calls.answered.fetch_add(1, Ordering::Relaxed);
+                match received {
+                    Arrived::Nothing => {}
+                    Arrived::Whole {
+                        id,
+                        head: FrameHead::Answer(status),
+                        body: Some((body, ())),
+                    } => {
+                        endings.push((id, Some((status, body))));
+                    }
+                    Arrived::Whole { .. } => {
+                        return Err(NoFrame::Invalid("the callee sent a request"));
+                    }
+                    Arrived::Cancel { id, .. } => endings.push((id, None)),
                 }
-                link.receive(received)
+                Ok(())
             });
             if has_bytes {
                 link.heard();
+            }
+            if !endings.is_empty() {
+                let count = endings.iter().filter(|(_, answer)| answer.is_some()).count();
+                peer.calls.answered.fetch_add(count as u64, Ordering::Relaxed);
+                if !link.receive(&mut endings, &mut answered) {
+                    return Poll::Ready(ConnectionError::InvalidCall(
+                        "an answer belongs to no call",
+                    ));
+                }
             }
             if link.end_if_retired() {
                 return Poll::Ready(ConnectionError::Replaced);

@@ -3,7 +3,7 @@
 //! `call_tasks/callee.rs` runs them. Raft's messages go to `handler/message_handler.rs` instead.
 
 use super::frame::Status;
-use super::replies::Replies;
+use super::replies::Reply;
 use crate::buf::Reader;
 use crate::transport::CallErrorKind;
 use crate::{GroupId, MemberId};
@@ -32,8 +32,8 @@ pub struct Call {
     pub group: GroupId,
     /// The request. It has memory of its own, so the handler may keep it.
     pub request: Bytes,
-    /// The place for the answer to an ordered call, and the id of that call.
-    pub(crate) reply: Option<(Arc<Replies>, u64)>,
+    /// Only an ordered call has it.
+    pub(crate) reply: Option<Reply>,
 }
 
 type Answering = Pin<Box<dyn Future<Output = Result<Bytes, Box<dyn Error + Send + Sync>>> + Send>>;

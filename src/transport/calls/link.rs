@@ -3,18 +3,20 @@
 //! `call_tasks/caller.rs` has that task and its socket.
 //!
 //! The *ordered* calls of a group arrive in the order in which they began. They wait in a [`Sequence`] for the connection, for
-//! room, and for the last piece of an earlier one. They have no future, so a [`Sink`] takes their results.
+//! room, and for the last piece of an earlier one. They have no future, so the sink of an [`OrderedCaller`] takes their results.
 
 use super::frame::{FrameHead, KNOWS_SPARE, Status, class_of};
 use super::handlers::outcome;
-use super::inbox::{Arrived, NoFrame, detach};
+use super::inbox::detach;
+use super::ordered::{Ordered, OrderedCaller, deliver};
 use super::outbox::{BATCH_BYTES, Outbox};
-use super::room::Windows;
+use super::room::{FreedRoom, Windows};
 use crate::GroupId;
 use crate::transport::ConnectionError::{Cut, Moved, Replaced};
 use crate::transport::{CallErrorKind, lock};
 use bytes::Bytes;
 use rustc_hash::FxHashMap;
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::mem::take;
@@ -27,11 +29,11 @@ use tokio::time::Instant;
 /// How many calls of a sequence may be in the outbox. Each cancellation searches it.
 const QUEUED_MAX: usize = 256;
 
-/// The ids of ordered calls have this bit. They are unique among all links to a peer.
-pub(crate) const ORDERED: u64 = 1 << 63;
+/// The ids of ordered calls have this bit.
+const ORDERED: u64 = 1 << 63;
 
-/// Takes the token and the result of an ordered call. An error comes with whether the handler may have run.
-pub(crate) type Sink = Arc<dyn Fn(u64, Result<Bytes, (CallErrorKind, bool)>) + Send + Sync>;
+/// The id of a call, and its answer. There is none if the callee has confirmed a cancellation.
+pub(crate) type Ending = (u64, Option<(Status, Bytes)>);
 
 pub(crate) struct CallLink {
     /// The limit of both members, and the callee's room. Set once the connection is open.
@@ -40,6 +42,8 @@ pub(crate) struct CallLink {
     dialing: Semaphore,
     /// Why and when the connection ended.
     ended: OnceLock<(CallErrorKind, Instant)>,
+    /// The link retires once the callee has been silent for this long.
+    silence_max: Duration,
     state: Mutex<LinkState>,
 }
 
@@ -49,15 +53,13 @@ struct LinkState {
     calls: FxHashMap<u64, OpenCall>,
     sequences: BTreeMap<GroupId, Sequence>,
     last_id: u64,
-    /// The name of the last ordered call, which the next one usually has too.
-    name: Arc<str>,
     /// Whether the task should let other tasks add their calls before it writes.
     should_yield: bool,
     has_offered_spare_lanes: bool,
     /// Wakes the task, if it has found nothing to write.
     writer: Option<Waker>,
-    /// When the last bytes have come from the callee. `None` until the connection is open.
-    heard: Option<Instant>,
+    /// When the link retires, unless more bytes come from the callee. `None` until the connection is open.
+    retires: Option<Instant>,
     /// New calls take another connection.
     is_retired: bool,
 }
@@ -68,7 +70,7 @@ struct OpenCall {
     class: usize,
     /// The last piece of the request was encoded, so the handler may run.
     is_sent: bool,
-    _room: OwnedSemaphorePermit,
+    room: OwnedSemaphorePermit,
 }
 
 enum Caller {
@@ -77,11 +79,9 @@ enum Caller {
     Gone,
 }
 
-pub(crate) struct Ordered {
-    pub(crate) group: GroupId,
-    pub(crate) sink: Sink,
-    pub(crate) token: u64,
-}
+/// The answers that [`CallLink::receive`] has not passed on yet. Keeping this list saves an allocation.
+#[derive(Default)]
+pub(crate) struct Answered(Vec<(Caller, Status, Bytes)>);
 
 /// The ordered calls of a group that are not sent.
 #[derive(Default)]
@@ -95,9 +95,9 @@ struct Sequence {
 }
 
 impl CallLink {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(silence_max: Duration) -> Self {
         let (opened, ended) = (OnceLock::new(), OnceLock::new());
-        Self { opened, dialing: Semaphore::new(0), ended, state: Mutex::default() }
+        Self { opened, dialing: Semaphore::new(0), ended, silence_max, state: Mutex::default() }
     }
 
     /// Makes a call. `may_have_run` is set when this future ends or is dropped.
@@ -135,34 +135,39 @@ impl CallLink {
         state.last_id += 1;
         let id = state.last_id;
         let (caller, class) = (Caller::Future(answer), class_of(request.len()));
-        state.calls.insert(id, OpenCall { caller, class, is_sent: false, _room: room });
+        state.calls.insert(id, OpenCall { caller, class, is_sent: false, room });
         state.outbox.push(id, head, request, ());
         wake_writer(state);
         Some((id, answered))
     }
 
-    /// Begins an ordered call. Its sink gets exactly one result, unless this fails or the call is withdrawn.
+    /// Begins an ordered call, and returns its id. Its sink gets exactly one result, unless this fails or the call is withdrawn.
+    ///
+    /// With a time, this also fails if the link has retired by then.
     pub(crate) fn begin(
         &self,
-        id: u64,
-        name: &str,
-        request: Bytes,
-        caller: Ordered,
-    ) -> Result<(), CallErrorKind> {
+        caller: &OrderedCaller,
+        (group, token): (GroupId, u64),
+        request: &Bytes,
+        now: Option<Instant>,
+    ) -> Result<u64, CallErrorKind> {
         let mut state = lock(&self.state);
         if let Some((why, _)) = self.ended.get() {
             return Err(why.clone());
         }
-        if *state.name != *name {
-            state.name = name.into();
+        if now.is_some_and(|now| state.has_retired(now)) {
+            return Err(Replaced.into());
         }
-        let head = FrameHead::Request { group: caller.group, name: state.name.clone() };
-        let sequence = state.sequences.entry(caller.group).or_default();
-        sequence.waiting.push_back((id, head, request, caller));
+        state.last_id += 1;
+        let id = ORDERED | state.last_id;
+        let head = FrameHead::Request { group, name: caller.name.clone() };
+        let caller = Ordered { group, sink: caller.sink.clone(), token };
+        let sequence = state.sequences.entry(group).or_default();
+        sequence.waiting.push_back((id, head, request.clone(), caller));
         // A runtime with several threads runs a woken task next. Under load, each call would get a write of its own.
         state.should_yield |= state.writer.is_some() && !state.calls.is_empty();
         wake_writer(state);
-        Ok(())
+        Ok(id)
     }
 
     pub(crate) fn has_unsent(&self, group: GroupId) -> bool {
@@ -209,16 +214,19 @@ impl CallLink {
     }
 
     pub(crate) fn heard(&self) {
-        lock(&self.state).heard = Some(Instant::now());
+        lock(&self.state).retires = Instant::now().checked_add(self.silence_max);
     }
 
-    /// Returns whether to use this link for a new call. It retires once the callee has been silent for `silence_max`.
+    /// Returns whether to use this link for a new call.
     ///
     /// A call that is written to a broken connection may have run, so its caller cannot repeat it.
-    pub(crate) fn takes_calls(&self, silence_max: Duration) -> bool {
-        let mut state = lock(&self.state);
-        state.is_retired |= state.heard.is_some_and(|heard| heard.elapsed() > silence_max);
-        !state.is_retired && self.ended.get().is_none()
+    pub(crate) fn takes_calls(&self) -> bool {
+        !lock(&self.state).has_retired(Instant::now()) && self.ended.get().is_none()
+    }
+
+    /// Lets new calls take another connection.
+    pub(crate) fn retire(&self) {
+        lock(&self.state).is_retired = true;
     }
 
     pub(crate) fn is_dialing(&self) -> bool {
@@ -266,9 +274,7 @@ impl CallLink {
             state.writer.get_or_insert_with(|| writer.clone());
         }
         drop(guard);
-        for (caller, why) in refused {
-            (caller.sink)(caller.token, Err((why, false)));
-        }
+        deliver(refused.into_iter().map(|(caller, why)| (caller, Err((why, false)))));
     }
 
     /// Lets the callee send further answers beside a long one.
@@ -276,43 +282,23 @@ impl CallLink {
         lock(&self.state).offer_spare_lanes();
     }
 
-    /// Ends the call that a frame of the callee answers.
-    pub(crate) fn receive(&self, received: Arrived<()>) -> Result<(), NoFrame> {
-        let (id, answer) = match received {
-            Arrived::Nothing => return Ok(()),
-            Arrived::Whole { id, head: FrameHead::Answer(status), body: Some((body, ())) } => {
-                (id, Some((status, body)))
+    /// Ends the calls that the callee has answered. Stops at the first ending that belongs to no call, and returns false.
+    pub(crate) fn receive(&self, endings: &mut Vec<Ending>, answered: &mut Answered) -> bool {
+        let (mut state, mut freed) = (lock(&self.state), FreedRoom::default());
+        let are_valid = endings.drain(..).all(|it| state.end_call(it, &mut freed, answered));
+        drop((freed, state));
+        let bytes_max = self.opened.get().map_or(0, |it| it.0);
+        deliver(answered.0.drain(..).filter_map(|(caller, status, body)| match caller {
+            Caller::Ordered(caller) => {
+                Some((caller, outcome(status, body, bytes_max).map_err(|it| (it, has_run(status)))))
             }
-            Arrived::Whole { .. } => {
-                return Err(NoFrame::Invalid("the callee sent a request"));
+            Caller::Future(caller) => {
+                drop(caller.send((status, body)));
+                None
             }
-            Arrived::Cancel { id, .. } => (id, None),
-        };
-        let mut state = lock(&self.state);
-        if id == KNOWS_SPARE && answer.is_none() && state.has_offered_spare_lanes {
-            state.outbox.has_spare_lanes = true;
-            return Ok(());
-        }
-        let is_expected = |call: &OpenCall| match answer {
-            Some(_) => call.is_sent,
-            None => matches!(call.caller, Caller::Gone),
-        };
-        if !state.calls.get(&id).is_some_and(is_expected) {
-            return Err(NoFrame::Invalid("an answer belongs to no call"));
-        }
-        let caller = state.calls.remove(&id).map(|call| call.caller);
-        // The callee takes no more ordered calls here once a newer connection has carried one.
-        state.is_retired |= id & ORDERED != 0 && matches!(answer, Some((Status::Busy, _)));
-        drop(state);
-        match caller.zip(answer) {
-            Some((Caller::Future(caller), answer)) => drop(caller.send(answer)),
-            Some((Caller::Ordered(caller), (status, body))) => {
-                let result = outcome(status, body, self.opened.get().map_or(0, |it| it.0));
-                (caller.sink)(caller.token, result.map_err(|why| (why, has_run(status))));
-            }
-            Some((Caller::Gone, _)) | None => {}
-        }
-        Ok(())
+            Caller::Gone => None,
+        }));
+        are_valid
     }
 
     /// Fails all calls. Only the first reason counts.
@@ -329,9 +315,9 @@ impl CallLink {
             Caller::Future(_) | Caller::Gone => None,
         });
         let waiting = sequences.into_values().flat_map(|it| it.waiting).map(|it| (it.3, false));
-        for (caller, may_have_run) in queued.chain(waiting) {
-            (caller.sink)(caller.token, Err((why.clone(), may_have_run)));
-        }
+        deliver(
+            queued.chain(waiting).map(|(caller, is_sent)| (caller, Err((why.clone(), is_sent)))),
+        );
     }
 
     /// Returns when the attempt to connect failed, if it did.
@@ -354,6 +340,37 @@ impl LinkState {
         self.calls.is_empty() && self.sequences.values().all(Sequence::is_empty)
     }
 
+    fn has_retired(&mut self, now: Instant) -> bool {
+        self.is_retired |= self.retires.is_some_and(|at| at < now);
+        self.is_retired
+    }
+
+    /// Returns false if no call expects this ending.
+    fn end_call(
+        &mut self,
+        (id, answer): Ending,
+        freed: &mut FreedRoom,
+        all: &mut Answered,
+    ) -> bool {
+        if id == KNOWS_SPARE && answer.is_none() && self.has_offered_spare_lanes {
+            self.outbox.has_spare_lanes = true;
+            return true;
+        }
+        let Entry::Occupied(call) = self.calls.entry(id) else { return false };
+        let is_expected = match answer {
+            Some(_) => call.get().is_sent,
+            None => matches!(call.get().caller, Caller::Gone),
+        };
+        if is_expected {
+            let OpenCall { caller, room, .. } = call.remove();
+            freed.add(room);
+            // The callee takes no more ordered calls here once a newer connection has carried one.
+            self.is_retired |= id & ORDERED != 0 && matches!(answer, Some((Status::Busy, _)));
+            all.0.extend(answer.map(|(status, body)| (caller, status, body)));
+        }
+        is_expected
+    }
+
     /// Moves the ordered calls to the outbox that have room, and that can overtake no other.
     fn advance(
         &mut self,
@@ -373,7 +390,7 @@ impl LinkState {
                 let Some(Some(room)) = room else { break };
                 let Some((id, head, request, caller)) = sequence.waiting.pop_front() else { break };
                 let caller = Caller::Ordered(caller);
-                self.calls.insert(id, OpenCall { caller, class, is_sent: false, _room: room });
+                self.calls.insert(id, OpenCall { caller, class, is_sent: false, room });
                 self.outbox.push(id, head, request, ());
                 (sequence.queued, sequence.is_long) = (sequence.queued + 1, class > 0);
             }

@@ -16,6 +16,7 @@ pub(crate) mod frame;
 pub(crate) mod handlers;
 pub(crate) mod inbox;
 pub(crate) mod link;
+pub(crate) mod ordered;
 #[allow(clippy::indexing_slicing, reason = "it writes bytes of this member")]
 pub(crate) mod outbox;
 pub(crate) mod replies;
@@ -41,8 +42,6 @@ pub(crate) struct PeerCalls {
     pub(crate) link: Mutex<Option<Arc<CallLink>>>,
     /// All connections that this member has dialed for calls, and that may still have some.
     pub(crate) links: Mutex<Vec<Weak<CallLink>>>,
-    /// The id of the last ordered call to the peer.
-    pub(crate) last_ordered: AtomicU64,
     /// The number of the peer's newest connection that has carried an ordered call.
     ///
     /// A handler runs under this lock, so that an older connection cannot pass on calls after a newer one.
@@ -59,7 +58,6 @@ impl PeerCalls {
         Self {
             link: Mutex::default(),
             links: Mutex::default(),
-            last_ordered: AtomicU64::new(0),
             newest_ordered: Mutex::new(0),
             answered: AtomicU64::new(0),
             room: Room::new(bytes_max),

@@ -47,6 +47,19 @@ impl Windows {
     }
 }
 
+/// Collects the room of calls that have ended, and frees it when it is dropped. Each release locks its window.
+#[derive(Default)]
+pub(crate) struct FreedRoom(Option<OwnedSemaphorePermit>);
+
+impl FreedRoom {
+    pub(crate) fn add(&mut self, room: OwnedSemaphorePermit) {
+        match &mut self.0 {
+            Some(all) if Arc::ptr_eq(all.semaphore(), room.semaphore()) => all.merge(room),
+            other => *other = Some(room),
+        }
+    }
+}
+
 fn units(bytes: usize) -> u32 {
     u32::try_from(bytes.div_ceil(UNIT_BYTES) + 1).unwrap_or(u32::MAX)
 }

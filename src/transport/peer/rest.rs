@@ -8,7 +8,6 @@ use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 use tokio::task::AbortHandle;
 
 /// The peer is new: no check has seen it, and no message has passed `send_otherwise`.
@@ -88,7 +87,7 @@ impl Peer {
         let link = lock(&self.calls.link);
         let is_idle = self.rest.answered.swap(answered, SeqCst) == answered;
         if let Some(link) = link.as_ref().filter(|link| is_idle && !link.is_busy()) {
-            link.takes_calls(Duration::ZERO);
+            link.retire();
         }
     }
 

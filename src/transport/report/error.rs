@@ -153,7 +153,10 @@ impl fmt::Display for ConnectionError {
             Self::Io(error) => write!(f, "socket failed: {error}"),
             Self::ReadTimeout(timeout) => write!(f, "nothing received for {timeout:?}"),
             Self::Stale(timeout) => {
-                write!(f, "not read for {timeout:?}: this process was frozen, or its runtime blocked")
+                write!(
+                    f,
+                    "not read for {timeout:?}: this process was frozen, or its runtime blocked"
+                )
             }
             Self::SlowBody(timeout) => write!(f, "less than 64 KiB received in {timeout:?}"),
             Self::WriteTimeout(timeout) => write!(f, "the socket accepted nothing for {timeout:?}"),

@@ -4,6 +4,7 @@ use super::support::line::Line;
 use super::support::*;
 use super::tcp::pair_over_tcp;
 use raftwire::GroupId;
+use raftwire::transport::internal::{Answers, OrderedCaller};
 use raftwire::transport::{CallError, CallErrorKind, ConnectionError};
 use std::assert_matches;
 use std::future::pending;
@@ -12,8 +13,6 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
 type CallResult = Result<Bytes, CallError>;
-pub(super) type Sink = Arc<dyn Fn(u64, Result<Bytes, (CallErrorKind, bool)>) + Send + Sync>;
-
 /// Calls member 2 in a task, without a deadline.
 pub(super) fn call(from: &Member, name: &'static str, request: Bytes) -> JoinHandle<CallResult> {
     let transport = from.transport.clone();
@@ -218,20 +217,33 @@ async fn no_body_waits_for_a_much_longer_one() {
 async fn ordered_calls_keep_their_order_and_a_withdrawn_one_never_arrives() {
     let (_line, [one, two]) = Line::between_members(Some(12_500_000), |_| {});
     two.transport.answer_ordered_calls("length", |calls| {
-        calls.for_each(|call| call.answer(Ok(call.request.len().to_string().into())));
+        let mut answers = Answers::default();
+        for call in calls {
+            let length = call.request.len().to_string();
+            answers.add(call, |out| out.extend(length.bytes()));
+        }
+        answers.send();
     });
     let (sender, mut answers) = tokio::sync::mpsc::unbounded_channel();
-    let sink: Sink = Arc::new(move |token, answer| sender.send((token, answer.unwrap())).unwrap());
+    let mut caller = OrderedCaller::new("length", move |results| {
+        results.for_each(|(token, answer)| sender.send((token, answer.unwrap())).unwrap());
+    });
     let to = (MemberId(2), GroupId(0));
     let sizes = [3 << 20, 2 << 20, 1].into_iter().chain(9000..9600).chain([20_000, 2, 17_000]);
     let mut calls = Vec::from_iter(sizes.map(|len: u64| {
-        let id = one.transport.begin_ordered_call(to, "length", body(len as usize), (&sink, len));
+        let id = one.transport.begin_ordered_call(
+            &mut caller,
+            to,
+            &body(len as usize),
+            len,
+            Instant::now(),
+        );
         (len, id.unwrap())
     }));
     sleep(ms(50)).await;
     // The first of these has begun to leave.
     for (len, id) in [calls.remove(0), calls.remove(5)] {
-        assert!(one.transport.withdraw_call(to, id, (&sink, len), false));
+        assert!(one.transport.withdraw_call(&caller, to, (id, len), false));
     }
     for (len, _) in calls {
         assert_eq!(answers.recv().await.unwrap(), (len, len.to_string().into()));

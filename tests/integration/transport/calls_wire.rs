@@ -1,7 +1,8 @@
 //! The bytes of calls, against a scripted caller or callee.
 
-use super::calls::{Hold, Sink, body, call, echo, failure};
+use super::calls::{Hold, body, call, echo, failure};
 use super::support::*;
+use raftwire::transport::internal::{Answers, OrderedCaller};
 
 const REQUEST: &str = "GET /raftwire/calls HTTP/1.1\r\nConnection: Upgrade\r\n\
     Upgrade: raftwire-calls\r\nX-Raftwire-Call-Bytes: 16777216\r\nX-Etcd-Cluster-Id: 7\r\n\
@@ -95,18 +96,23 @@ async fn answers_that_are_ready_together_take_one_write() {
     }
 }
 
+fn begin_hi(transport: &Transport, caller: &mut OrderedCaller, token: u64) -> u64 {
+    let to = (MemberId(2), raftwire::GroupId(0));
+    transport.begin_ordered_call(caller, to, &"hi".into(), token, Instant::now()).unwrap()
+}
+
 #[tokio::test(start_paused = true)]
 async fn ordered_calls_that_begin_together_take_one_write() {
     let script = Script::of(RESPONSE, []).then_always(AcceptAll);
     let one = Member::on_sockets(default_config(1), vec![script.socket()]);
     one.transport.add_remote(MemberId(2), &[url("two")]).unwrap();
-    let (to, sink): (_, Sink) = ((MemberId(2), raftwire::GroupId(0)), Arc::new(|_, _| {}));
-    let begin = |token| one.transport.begin_ordered_call(to, "echo", "hi".into(), (&sink, token));
-    begin(0).unwrap();
+    let mut caller = OrderedCaller::new("echo", |results| results.for_each(drop));
+    let mut begin = |token| begin_hi(&one.transport, &mut caller, token);
+    begin(0);
     settle().await;
     drop((script.calls(), script.written()));
     for token in 1..=1000 {
-        begin(token).unwrap();
+        begin(token);
     }
     settle().await;
     assert_eq!((script.calls().len(), script.written().len()), (1, 1000 * hex(ECHO).len()));
@@ -117,23 +123,23 @@ async fn callers_go_on_before_all_answers_are_taken_and_a_failed_write_loses_no_
     let (one, mut callee) = member_and_callee();
     let (answered, answered_at_first) = (Arc::new(Mutex::new(0)), Arc::new(Mutex::new(None)));
     let count = answered.clone();
-    let sink: Sink = Arc::new(move |_, result| *count.lock().unwrap() += u64::from(result.is_ok()));
-    let to = (MemberId(2), raftwire::GroupId(0));
-    let begin = |token| one.transport.begin_ordered_call(to, "echo", "hi".into(), (&sink, token));
+    let mut caller = OrderedCaller::new("echo", move |results| {
+        *count.lock().unwrap() += results.filter(|(_, result)| result.is_ok()).count();
+    });
+    let mut begin = |token| begin_hi(&one.transport, &mut caller, token);
     let first = call(&one, "echo", "hi".into());
     callee.head().await;
     exchange(&mut callee, RESPONSE.as_bytes()).await;
-    let ids = Vec::from_iter((0..200).map(|token| begin(token).unwrap()));
+    let ids = Vec::from_iter((0..200).map(&mut begin));
     exchange(&mut callee, &[]).await;
 
     let (transport, seen, count) =
         (one.transport.clone(), answered_at_first.clone(), answered.clone());
-    let sink = sink.clone();
     tokio::spawn(async move {
         first.await.unwrap().unwrap();
         *seen.lock().unwrap() = Some(*count.lock().unwrap());
         // The callee has gone, so this call cannot be written.
-        transport.begin_ordered_call(to, "echo", "hi".into(), (&sink, 200)).unwrap();
+        begin_hi(&transport, &mut caller, 200);
     });
     let answer = |id: u64| [&hex(ECHOED)[..1], &id.to_be_bytes(), &hex(ECHOED)[9..]].concat();
     let answers = Vec::from_iter([1].into_iter().chain(ids).flat_map(answer));
@@ -173,6 +179,46 @@ async fn each_handler_gets_its_consecutive_ordered_calls_together() {
     exchange(&mut caller_of(&member).await, &hex(&frames)).await;
     let expected = [("echo", vec![true, false]), ("ecHo", vec![true]), ("echo", vec![true])];
     assert_eq!(Vec::from_iter(batches.try_iter()), expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn collected_answers_leave_once_each_and_none_follows_a_cancellation() {
+    let member = Member::with_peer();
+    member.transport.answer_ordered_calls("echo", |calls| {
+        let mut answers = Answers::default();
+        for call in calls.flat_map(|call| [call.clone(), call]) {
+            let request = call.request.clone();
+            answers.add(call, |out| out.extend(request));
+        }
+        answers.send();
+    });
+    let with_id =
+        |frame: &str, id: u64| hex(&frame.replace("0000000000000001", &format!("{id:016x}")));
+    // Not all of these answers can bypass the outbox.
+    let ids = 1..=4000;
+    let cancel = with_id("04 0000000000000001", 1);
+    let mut requests = Vec::from_iter(ids.clone().map(|id| with_id(ECHO, id)));
+    requests.insert(2, cancel.clone());
+    let mut received = exchange(&mut caller_of(&member).await, &requests.concat()).await;
+    let at = received.windows(cancel.len()).position(|it| it == cancel).unwrap();
+    received.drain(at..at + cancel.len());
+    let mut answers = Vec::from_iter(received.chunks(hex(ECHOED).len()));
+    answers.sort_unstable();
+    assert!(answers.into_iter().eq(ids.skip(1).map(|id| with_id(ECHOED, id))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_ordered_call_with_an_open_id_ends_the_connection() {
+    let (member, (sender, calls)) = (Member::with_peer(), std::sync::mpsc::channel());
+    member
+        .transport
+        .answer_ordered_calls("echo", move |all| all.for_each(|it| sender.send(it).unwrap()));
+    let mut caller = caller_of(&member).await;
+    exchange(&mut caller, &hex(ECHO)).await;
+    let first = calls.try_recv().unwrap();
+    assert!(first.is_open());
+    exchange(&mut caller, &hex(ECHO)).await;
+    assert!(!first.is_open() && calls.try_recv().is_err());
 }
 
 /// Release 0.1.6 knows no spare lanes, and ignores the offer.

@@ -26,16 +26,15 @@ impl<T> Coder<T> {
 
     /// Runs [`for_leader`](Self::for_leader) and [`at_leader`](Self::at_leader) using a spare buffer.
     ///
-    /// Returns the copy and its encoded length. Returns `None` if either step fails, or if that length is above `bytes_max`.
-    pub(crate) fn for_own_raft(&self, command: &T, bytes_max: usize) -> Option<(T, usize)> {
+    /// Returns the copy and the encoding. Returns `None` if either step fails, or if the encoding is longer than `bytes_max`.
+    pub(crate) fn for_own_raft(&self, command: &T, bytes_max: usize) -> Option<(T, Bytes)> {
         if let Some(share) = self.share {
-            let length = (self.encode)(command).ok()?.len();
-            return (length <= bytes_max).then(|| (share(command), length));
+            let bytes = (self.encode)(command).ok()?;
+            return (bytes.len() <= bytes_max).then(|| (share(command), bytes));
         }
         let (bytes, RoundTrip { copy, is_stable, .. }) =
-            SPARES.encoder(*self).check(command).ok()?;
-        let length = Some(bytes.len()).filter(|it| *it <= bytes_max)?;
-        Some((if is_stable { copy } else { self.at_leader(bytes).ok()? }, length))
+            SPARES.encoder(*self).check(command).ok().filter(|it| it.0.len() <= bytes_max)?;
+        Some((if is_stable { copy } else { self.at_leader(bytes.clone()).ok()? }, bytes))
     }
 
     /// Decodes a command at the leader, unless the followers would get another one.

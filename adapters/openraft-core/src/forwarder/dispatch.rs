@@ -16,17 +16,18 @@ use crate::error::{Error, ErrorKind};
 use crate::mutex::lock;
 use crate::wire::forwarded::WRITE;
 use crate::wire::release::Release;
-use bytes::Bytes;
 use raftwire::transport::CallErrorKind;
+use raftwire::transport::internal::{CallResult, OrderedCaller};
 use raftwire::{GroupId, MemberId};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
+use std::task::Waker;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
 impl<R: Release> Shared<R> {
-    /// Adds a write, and returns its number.
+    /// Adds a write, and returns its number. `waker` is woken when the write ends.
     ///
     /// If this also returns the command, the caller passes the command to raft itself. That saves a wake-up.
     pub(super) fn join(
@@ -34,6 +35,7 @@ impl<R: Release> Shared<R> {
         command: Command<R::Command>,
         copy: Option<Checked<R>>,
         (now, deadline): (Instant, Instant),
+        waker: Waker,
     ) -> (u64, Option<R::Command>) {
         let order = &mut *lock(&self.order);
         let (leader, is_alone) = (self.raft.current_leader(), order.writes.is_empty());
@@ -51,12 +53,18 @@ impl<R: Release> Shared<R> {
             }
         }
         (order.last_number, order.waiting) = (order.last_number + 1, order.waiting + 1);
-        let write = Write { command, state: State::Waiting, attempt: None, deadline, waker: None };
+        if order.first_unsorted.is_none_or(|first| deadline < first) {
+            order.first_unsorted = Some(deadline);
+            self.has_earlier_deadline.notify_one();
+        }
+        let write =
+            Write { command, state: State::Waiting, attempt: None, attempts: 0, deadline, waker };
         let number = order.last_number;
         let write = order.writes.entry(number).or_insert(write);
         let is_first = is_alone && order.cancelled_in_raft.is_none();
         let is_open = order.waiting == 1 && order.refusal.is_none();
         match (order.target.clone().filter(|_| is_open), copy) {
+            _ if order.has_stopped => order.fail_waiting(&Error::stopped()),
             (Some(target), Some((copy, _))) if is_first && target.route.is_none() => {
                 write.attempt = Some((target, now));
                 order.set(number, State::InRaft);
@@ -78,7 +86,7 @@ impl<R: Release> Shared<R> {
         now: Instant,
     ) {
         let Some(write) = order.writes.get_mut(&number) else { return };
-        write.attempt = Some((target.clone(), now));
+        let (target, _) = &*write.attempt.insert((target, now));
         let (host, bytes_max) = (&self.local.host, self.local.host.call_bytes_max);
         let state = match (target.route, &write.command) {
             (None, Command::Encoded(bytes)) if bytes.len() > bytes_max => {
@@ -87,17 +95,19 @@ impl<R: Release> Shared<R> {
                 Err(Failure::Final(Error::of_call(&target.leader, &kind, false)))
             }
             (None, _) => {
-                let is_queued =
-                    self.intake.add([Request { owner: Owner::Own(number, target), copy }]);
+                write.attempts = write.attempts.wrapping_add(1);
+                let owner = Owner::Own(number, write.attempts);
+                let is_queued = self.intake.add([Request { owner, copy }]);
                 is_queued.then_some(State::Queued).ok_or_else(|| Failure::Final(Error::stopped()))
             }
             (Some(route), Command::Encoded(bytes)) => host
                 .transport
-                .begin_ordered_call(route, WRITE, bytes.clone(), (&self.sink, number))
+                .begin_ordered_call(&mut order.caller, route, bytes, number, now)
                 .map(State::Called)
-                .map_err(|it| self.call_failure(&target, (it, false))),
+                .map_err(|it| self.call_failure(target, (it, false))),
             (Some(_), Command::Plain(command)) => match self.encode(command) {
                 Ok(bytes) => {
+                    let target = target.clone();
                     write.command = Command::Encoded(bytes);
                     return self.send(order, number, target, None, now);
                 }
@@ -125,33 +135,38 @@ impl<R: Release> Shared<R> {
         self.failure(&target.leader, &error, true)
     }
 
-    /// Takes the result of a call.
-    pub(super) fn called(&self, number: u64, result: Result<Bytes, (CallErrorKind, bool)>) {
-        let order = &mut *lock(&self.order);
-        let attempt = order.writes.get(&number).and_then(|it| it.attempt.as_ref());
-        if let Some((_, began)) = attempt.filter(|_| result.is_ok()) {
-            // One slow command or large response says little about the time that a refusal takes.
-            order.latency = began.elapsed().min(2 * order.latency + GRACE_MIN);
+    /// Takes the results of calls.
+    pub(super) fn called(&self, results: impl Iterator<Item = CallResult>) {
+        let (order, now) = (&mut *lock(&self.order), Instant::now());
+        for (number, result) in results {
+            let attempt = order.writes.get(&number).and_then(|it| it.attempt.as_ref());
+            if let Some((_, began)) = attempt.filter(|_| result.is_ok()) {
+                // One slow command or large response says little about the time that a refusal takes.
+                order.latency = (now - *began).min(order.latency + order.latency + GRACE_MIN);
+            }
+            self.end(order, number, |target| {
+                let answer = result.map_err(|it| self.call_failure(target, it))?;
+                let answer = Self::read_answer(&target.leader, answer, true)?;
+                let (log_id, response) = self.local.codec.read_written(answer).map_err(|it| {
+                    Failure::Final(Error::failed(&target.leader, format!("invalid answer: {it}")))
+                })?;
+                Ok(Outcome::Answered(target.clone(), log_id, response))
+            });
         }
-        self.end(order, number, |target| {
-            let answer = result.map_err(|it| self.call_failure(target, it))?;
-            let answer = Self::read_answer(&target.leader, answer, true)?;
-            let (log_id, response) = self.local.codec.read_written(answer).map_err(|error| {
-                Failure::Final(Error::failed(&target.leader, format!("invalid answer: {error}")))
-            })?;
-            Ok(Outcome::Answered(target.clone(), log_id, response))
-        });
     }
 
-    /// Takes the result of this node's raft.
-    pub(super) fn written(&self, number: u64, written: Written<R>) {
+    /// Takes the results of this node's raft, each with the number of its write.
+    pub(super) fn written(&self, results: impl IntoIterator<Item = (u64, Written<R>)>) {
         use {Failure::*, NotWritten::*};
-        self.end(&mut lock(&self.order), number, |target| match written {
-            Ok((log_id, response)) => Ok(Outcome::Written(log_id, response)),
-            Err(Refused(why)) => Err(Retryable(Error::unavailable(&target.leader, why))),
-            Err(Invalid(why)) => Err(Final(Error::invalid(&target.leader, why))),
-            Err(Unknown(why)) => Err(Final(Error::failed(&target.leader, why))),
-        });
+        let order = &mut *lock(&self.order);
+        for (number, written) in results {
+            self.end(order, number, |target| match written {
+                Ok((log_id, response)) => Ok(Outcome::Written(log_id, response)),
+                Err(Refused(why)) => Err(Retryable(Error::unavailable(&target.leader, why))),
+                Err(Invalid(why)) => Err(Final(Error::invalid(&target.leader, why))),
+                Err(Unknown(why)) => Err(Final(Error::failed(&target.leader, why))),
+            });
+        }
     }
 
     /// Ends the attempt of a write.
@@ -190,16 +205,23 @@ impl<R: Release> Shared<R> {
         }
     }
 
-    /// Removes a write, whether or not it has ended. Afterwards it is not sent.
-    pub(super) fn leave(&self, number: u64) -> Outcome<R> {
-        let order = &mut *lock(&self.order);
-        let Some(write) = order.remove(number) else { return Outcome::NotTaken(None) };
-        let is_withdrawn = self.withdraw(number, &write, true);
-        order.waiting -= usize::from(write.state.is_waiting());
+    /// Removes a write whose caller has gone. Afterwards it is not sent.
+    pub(super) fn leave(&self, number: u64) {
+        let mut order = lock(&self.order);
+        self.give_up(&mut order, number);
+        let write = order.remove(number);
+        // Dropping the command runs the application's code.
+        drop((order, write));
+    }
+
+    /// Ends a write without a result, unless it has ended. Afterwards it is not sent, and a late result is ignored.
+    pub(super) fn give_up(&self, order: &mut WriteOrder<R>, number: u64) {
+        let Some(write) = order.writes.get_mut(&number) else { return };
+        let is_withdrawn = self.withdraw(&order.caller, number, write, true);
         order.cancelled_in_raft =
             order.cancelled_in_raft.max(matches!(write.state, State::InRaft).then_some(number));
-        match (write.state, write.attempt) {
-            (State::Ended(outcome), _) => outcome,
+        let outcome = match (&write.state, write.attempt.take()) {
+            (State::Ended(_), _) => return,
             (State::InRaft | State::Called(_), Some((target, _))) if !is_withdrawn => {
                 order.taken = order.taken.max(number);
                 // After a refusal, the other writes wait for the answer to the oldest one. Its caller is also the first to give up.
@@ -207,17 +229,36 @@ impl<R: Release> Shared<R> {
                 if order.refusal.take_if(|_| order.target.is_some()).is_some() {
                     self.wake();
                 }
-                Outcome::Unanswered(target)
+                match order.has_stopped {
+                    true => Outcome::Failed(Error::failed(&target.leader, "this host has stopped")),
+                    false => Outcome::Unanswered(target),
+                }
             }
+            _ if order.has_stopped => Outcome::Failed(Error::stopped()),
             _ => Outcome::NotTaken(order.refusal.as_ref().map(|it| it.1.clone())),
-        }
+        };
+        order.set(number, State::Ended(outcome));
+    }
+
+    /// Fails all writes, and all later ones.
+    pub(super) fn stop(&self) {
+        let order = &mut *lock(&self.order);
+        order.has_stopped = true;
+        // Give up the newest write first, as in `withdraw_unsent`.
+        order.numbers(|_| true).into_iter().rev().for_each(|number| self.give_up(order, number));
     }
 
     /// Returns whether an attempt was under way, and is now certain to reach no log.
-    fn withdraw(&self, number: u64, write: &Write<R>, cancels: bool) -> bool {
+    fn withdraw(
+        &self,
+        caller: &OrderedCaller,
+        number: u64,
+        write: &Write<R>,
+        cancels: bool,
+    ) -> bool {
         match (&write.state, write.attempt.as_ref().and_then(|it| it.0.route)) {
             (State::Called(id), Some(route)) => {
-                self.local.host.transport.withdraw_call(route, *id, (&self.sink, number), cancels)
+                self.local.host.transport.withdraw_call(caller, route, (*id, number), cancels)
             }
             (state, _) => matches!(state, State::Queued),
         }
@@ -241,7 +282,8 @@ impl<R: Release> Shared<R> {
         let unsent = order.target.is_none().then(|| order.numbers(State::is_under_way));
         // Withdraw the newest write first. Otherwise it could be sent after an older write was withdrawn.
         for number in unsent.into_iter().flatten().rev() {
-            if order.writes.get(&number).is_some_and(|it| self.withdraw(number, it, false)) {
+            let write = order.writes.get(&number);
+            if write.is_some_and(|it| self.withdraw(&order.caller, number, it, false)) {
                 order.set(number, State::Waiting);
             }
         }

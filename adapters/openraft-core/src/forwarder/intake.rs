@@ -8,8 +8,8 @@ use super::local_raft::{LocalRaft, NotWritten, Written};
 use super::order::{Checked, Command};
 use super::packing::{Packing, pack_length};
 use super::queue;
+use super::replies::Replies;
 use super::shared::{Owner, Remote, Request, Shared, catch_panic, detach};
-use crate::format::SPARES;
 use crate::host::groups::{Forwarded, OpenWrite};
 use crate::mutex::lock;
 use crate::wire::forwarded::Answer;
@@ -19,12 +19,11 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use prost::Message;
 use raftwire::transport::Call;
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::sync::{Arc, Weak};
-use std::task::Poll;
+use std::task::{Poll, ready};
 use tokio::task::unconstrained;
 use tokio::time::Instant;
 
@@ -83,13 +82,17 @@ pub(super) async fn run<R: Release>(
         }
         let (entries, mut owners) = shared.pack(packing, commands);
         // Do not let tokio's budget interrupt a batch. A later batch could then reach raft first.
-        running.push(unconstrained(async move {
-            let mut answer = |written| {
-                let Some(shared) = forwarder.upgrade() else { return };
-                owners.share(written, |owner, written| shared.reply(owner, written));
-            };
-            raft.write_all(entries, &mut answer).await;
-        }));
+        let mut results = raft.write_all(entries);
+        running.push(unconstrained(poll_fn(move |cx| {
+            let Some(shared) = forwarder.upgrade() else { return Poll::Ready(()) };
+            let mut replies = Replies::new(&shared);
+            while !owners.all.is_empty()
+                && let Some(written) = ready!(results.poll_next_unpin(cx))
+            {
+                owners.share(written, |owner, written| replies.add(owner, written));
+            }
+            Poll::Ready(())
+        })));
         if gathers {
             storing.push(raft.stored());
         }
@@ -113,7 +116,7 @@ async fn let_others_run() {
 }
 
 impl<R: Release> Shared<R> {
-    fn is_wanted(&self, owner: &Owner<R>) -> bool {
+    fn is_wanted(&self, owner: &Owner) -> bool {
         match owner {
             Owner::Own(number, _) => lock(&self.order).command(*number).is_some(),
             Owner::Remote(Remote { call, .. }) => call.as_ref().is_some_and(Call::is_open),
@@ -126,13 +129,13 @@ impl<R: Release> Shared<R> {
         requests.retain(|it| matches!(it.owner, Owner::Own(..)) || self.is_wanted(&it.owner));
         let (order, now) = (&mut *lock(&self.order), Instant::now());
         requests.retain(|request| match &request.owner {
-            Owner::Own(number, target) => order.claim(*number, target, now),
+            Owner::Own(number, attempt) => order.claim(*number, *attempt, now),
             Owner::Remote(_) => true,
         });
     }
 
     /// Makes a copy of a command for raft, or refuses the command.
-    fn copy(self: &Arc<Self>, owner: Owner<R>) -> Option<(Owner<R>, Checked<R>)> {
+    fn copy(self: &Arc<Self>, owner: Owner) -> Option<(Owner, Checked<R>)> {
         let coder = &self.local.codec.commands;
         let copy = catch_panic(|| {
             let bytes = match &owner {
@@ -152,45 +155,10 @@ impl<R: Release> Shared<R> {
             Ok(copy) => Some((owner, copy)),
             Err(error) => {
                 let reason = one_line(&format!("cannot decode the command: {error}"));
-                self.reply(owner, Err(NotWritten::Invalid(reason)));
+                Replies::new(self).add(owner, Err(NotWritten::Invalid(reason)));
                 None
             }
         }
-    }
-
-    fn reply(self: &Arc<Self>, owner: Owner<R>, written: Written<R>) {
-        let mut remote = match owner {
-            Owner::Own(number, _) => return self.written(number, written),
-            Owner::Remote(remote) => remote,
-        };
-        let Some(call) = remote.call.take() else { return };
-        let answer = self.encode_answer(&written);
-        let Some(length) = answer.as_ref().ok().map(Bytes::len).filter(|it| call.is_congested(*it))
-        else {
-            return call.answer(answer);
-        };
-        // Wait before encoding. The response may share memory with the state machine, but its encoding is a copy.
-        let shared = self.clone();
-        self.local.host.runtime.spawn(async move {
-            call.decongested(length).await;
-            call.is_open().then(|| call.answer(shared.encode_answer(&written)));
-        });
-    }
-
-    fn encode_answer(&self, written: &Written<R>) -> Result<Bytes, String> {
-        let answer = match written {
-            Ok((log_id, response)) => catch_panic(|| {
-                let response = SPARES.encoder(self.responses).encode_checked(response);
-                let response =
-                    response.map_err(|it| format!("cannot encode the response: {it}"))?;
-                self.local.codec.written(log_id, response)
-            })
-            .map_err(|error| error.to_string())?,
-            Err(NotWritten::Refused(reason)) => Answer::refused(reason.clone(), false),
-            Err(NotWritten::Invalid(reason)) => Answer::refused(reason.clone(), true),
-            Err(NotWritten::Unknown(reason)) => return Err(reason.clone()),
-        };
-        Ok(self.allocate(answer.encoded_len(), |out| answer.encode_raw(out)))
     }
 }
 
@@ -198,7 +166,7 @@ impl<R: Release> Shared<R> {
 struct Owners<R: Release> {
     packing: Option<Packing<R::Command, R::Response>>,
     /// Each caller, with the number of commands in its entry.
-    all: VecDeque<(Owner<R>, usize)>,
+    all: VecDeque<(Owner, usize)>,
 }
 
 impl<R: Release> Shared<R> {
@@ -206,7 +174,7 @@ impl<R: Release> Shared<R> {
     fn pack(
         self: &Arc<Self>,
         packing: Option<Packing<R::Command, R::Response>>,
-        commands: Vec<(Owner<R>, Checked<R>)>,
+        commands: Vec<(Owner, Checked<R>)>,
     ) -> (Vec<R::Command>, Owners<R>) {
         let (mut entries, mut all) =
             (Vec::with_capacity(commands.len()), VecDeque::with_capacity(commands.len()));
@@ -249,7 +217,7 @@ impl<R: Release> Shared<R> {
 
 impl<R: Release> Owners<R> {
     /// Splits the result of the next entry, and calls `reply` once for each of its commands.
-    fn share(&mut self, written: Written<R>, mut reply: impl FnMut(Owner<R>, Written<R>)) {
+    fn share(&mut self, written: Written<R>, mut reply: impl FnMut(Owner, Written<R>)) {
         let count = self.all.front().map_or(0, |it| it.1);
         let mut reply = |written| self.all.pop_front().map(|it| reply(it.0, written)).unwrap_or(());
         let error = match (written, self.packing.filter(|_| count > 1)) {

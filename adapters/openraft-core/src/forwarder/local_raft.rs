@@ -3,6 +3,7 @@
 use crate::format::BoxError;
 use crate::wire::release::{AppTypes, Release};
 use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
 
 /// The raft of this node.
 pub(crate) trait LocalRaft<R: Release>: Send + Sync {
@@ -13,12 +14,8 @@ pub(crate) trait LocalRaft<R: Release>: Send + Sync {
 
     fn write(&self, command: R::Command) -> BoxFuture<'_, Written<R>>;
 
-    /// Writes each command as an entry, and calls `answer` exactly once for each.
-    fn write_all<'a>(
-        &'a self,
-        commands: Vec<R::Command>,
-        answer: Answers<'a, R>,
-    ) -> BoxFuture<'a, ()>;
+    /// Writes each command as an entry. The stream has a result for each command, in their order. It never ends.
+    fn write_all(&self, commands: Vec<R::Command>) -> BoxStream<'_, Written<R>>;
 
     /// Waits until the raft has stored or refused all earlier writes, or has stopped. Only called if it [syncs each entry](Release::SYNCS_EACH_ENTRY).
     fn stored(&self) -> BoxFuture<'_, ()> {
@@ -40,9 +37,6 @@ pub(crate) trait LocalRaft<R: Release>: Send + Sync {
 
 /// The log id and the response of a command.
 pub(crate) type Written<R> = Result<(<R as Release>::LogId, <R as AppTypes>::Response), NotWritten>;
-
-/// Takes one result for each command, in the order of the commands.
-pub(crate) type Answers<'a, R> = &'a mut (dyn FnMut(Written<R>) + Send);
 
 #[derive(Clone, Debug)]
 pub(crate) enum NotWritten {

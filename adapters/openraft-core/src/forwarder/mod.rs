@@ -6,12 +6,14 @@
 //! Each write of another node is a call of its own, so it has its own deadline, answer and error. The module [`dispatch`] keeps the writes of
 //! a node in their order. At the leader, the [`intake`] passes the writes of all nodes to raft in batches, and may pack them.
 
+mod deadlines;
 mod dispatch;
 mod intake;
 pub(crate) mod local_raft;
 mod order;
 mod packing;
 mod queue;
+mod replies;
 mod restart;
 mod shared;
 
@@ -22,22 +24,25 @@ use crate::format::Coder;
 use crate::group::local_node::LocalNode;
 use crate::group::placement::Route;
 use crate::mutex::lock;
-use crate::wire::forwarded::{Answer, READ};
+use crate::wire::forwarded::{Answer, READ, WRITE};
 use crate::wire::release::Release;
 use bytes::Bytes;
+use futures_util::FutureExt;
 use local_raft::LocalRaft;
-use order::{Command, Outcome, PAUSE_MAX, PAUSE_MIN, WriteOrder};
+use order::{Outcome, PAUSE_MAX, PAUSE_MIN, WriteOrder};
 use raftwire::error::Fault;
+use raftwire::transport::internal::OrderedCaller;
 use restart::RestartGuard;
 use shared::{Failure, Shared, detach};
 use std::fmt::{self, Display};
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, Weak};
+use std::task::Poll;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::unconstrained;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout};
 
 /// A node also has no leader if the other nodes refuse its connections. Only their logs show that.
 const NO_LEADER: &str = "this node knows no leader: check that the cluster is initialized, \
@@ -60,7 +65,7 @@ struct CancelOnDrop<'a, R: Release>(&'a Shared<R>, Option<u64>);
 
 impl<R: Release> Drop for CancelOnDrop<'_, R> {
     fn drop(&mut self) {
-        drop(self.1.map(|number| self.0.leave(number)));
+        self.1.inspect(|number| self.0.leave(*number));
     }
 }
 
@@ -75,19 +80,20 @@ impl<R: Release> Forwarder<R> {
         let ((wakes, woken), (intake, requests)) = (mpsc::channel(1), queue::new());
         let shared = Arc::new_cyclic(|shared: &Weak<Shared<R>>| {
             let shared = shared.clone();
+            let caller = OrderedCaller::new(WRITE, move |results| match shared.upgrade() {
+                Some(shared) => shared.called(results),
+                None => results.for_each(drop),
+            });
             Shared {
                 local,
                 raft: raft.clone(),
                 restart: RestartGuard::new(),
                 responses,
-                order: Mutex::new(WriteOrder::new()),
+                order: Mutex::new(WriteOrder::new(caller)),
                 was_leader: AtomicBool::new(true),
                 wakes,
-                sink: Arc::new(move |number, result| {
-                    if let Some(shared) = shared.upgrade() {
-                        shared.called(number, result);
-                    }
-                }),
+                has_earlier_deadline: Arc::default(),
+                collected: Mutex::default(),
                 intake,
                 block: Mutex::default(),
                 packing: Mutex::default(),
@@ -98,7 +104,15 @@ impl<R: Release> Forwarder<R> {
         host.runtime.spawn(async move {
             early.restart.last_log_id(&*early.raft).await;
         });
-        host.runtime.spawn(dispatch::run(Arc::downgrade(&shared), raft.clone(), woken));
+        let dispatching = dispatch::run(Arc::downgrade(&shared), raft.clone(), woken);
+        let watching = deadlines::run(Arc::downgrade(&shared), shared.has_earlier_deadline.clone());
+        host.runtime.spawn(async {
+            tokio::select! {
+                biased;
+                () = watching => {}
+                () = dispatching => {}
+            }
+        });
         host.runtime.spawn(intake::run(Arc::downgrade(&shared), raft, requests));
         if let Some(group) = lock(&host.groups.all).get_mut(group) {
             group.forward_to(shared.clone(), &host.runtime);
@@ -159,29 +173,29 @@ impl<R: Release> Forwarder<R> {
         let counts_responses = shared.counts_responses.load(Relaxed);
         let lengths = counts_responses.then(|| (*lock(&shared.packing))?.lengths).flatten();
         let expected = lengths.map(|(commands, responses)| (commands(&command), responses));
+        let waker = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
         let (number, alone) = {
-            let LocalNode { host, codec, .. } = &*shared.local;
-            let is_own = shared.was_leader.load(Relaxed);
-            let copy = is_own.then(|| codec.commands.for_own_raft(&command, host.call_bytes_max));
-            let copy = copy.flatten();
-            let command = match command {
-                command if copy.is_some() => Command::Plain(command),
-                command => Command::Encoded(shared.encode(&command)?),
-            };
-            shared.join(command, copy, (start, deadline))
+            let (command, copy) = shared.prepare(command, shared.was_leader.load(Relaxed))?;
+            shared.join(command, copy, (start, deadline), waker)
         };
         let mut cancel = CancelOnDrop(shared, Some(number));
-        let ended = async {
-            if let Some(command) = alone {
-                // Do not let tokio's budget interrupt this write. A later write could then reach raft first.
-                let written = unconstrained(shared.raft.write(command)).await;
-                shared.written(number, written);
+        // Do not let tokio's budget interrupt this write. A later write could then reach raft first.
+        let mut alone = alone.map(|command| unconstrained(shared.raft.write(command)));
+        let mut is_first_poll = alone.is_none();
+        let ended = poll_fn(|cx| {
+            if let Some(Poll::Ready(written)) = alone.as_mut().map(|it| it.poll_unpin(cx)) {
+                alone = None;
+                shared.written([(number, written)]);
             }
-            poll_fn(|cx| lock(&shared.order).poll(number, cx)).await
-        };
-        let ended = timeout_at(deadline, ended).await;
+            if std::mem::take(&mut is_first_poll) {
+                // The write already has this waker, and its end wakes it.
+                return Poll::Pending;
+            }
+            lock(&shared.order).poll(number, cx)
+        });
+        let ended = ended.await;
         cancel.1 = None;
-        let (log_id, response) = self.result(ended.unwrap_or_else(|_| shared.leave(number)))?;
+        let (log_id, response) = self.result(ended)?;
         if let Some((commands, responses)) = expected
             && responses(&response) != commands
         {

@@ -3,6 +3,7 @@
 use crate::error::Error;
 use crate::wire::release::{AppTypes, Release};
 use bytes::Bytes;
+use raftwire::transport::internal::OrderedCaller;
 use raftwire::{GroupId, MemberId};
 use rustc_hash::FxHashMap;
 use std::mem::replace;
@@ -38,6 +39,12 @@ pub(super) struct WriteOrder<R: Release> {
     pub(super) refusal: Option<(R::Id, Error, Instant)>,
     pub(super) pause: Duration,
     pub(super) latency: Duration,
+    /// No write that the module `deadlines` has not sorted yet has an earlier deadline.
+    pub(super) first_unsorted: Option<Instant>,
+    /// Whether the host's runtime has ended.
+    pub(super) has_stopped: bool,
+    /// Makes the calls that carry writes.
+    pub(super) caller: OrderedCaller,
 }
 
 /// A leader that takes writes. Each attempt after a failure has a new one.
@@ -52,8 +59,10 @@ pub(super) struct Write<R: Release> {
     pub(super) state: State<R>,
     /// The target and the time of the last attempt.
     pub(super) attempt: Option<(Arc<WriteTarget<R>>, Instant)>,
+    /// How often the write was passed to the intake of this node.
+    pub(super) attempts: u32,
     pub(super) deadline: Instant,
-    pub(super) waker: Option<Waker>,
+    pub(super) waker: Waker,
 }
 
 /// A command that has passed the check of its format.
@@ -87,7 +96,7 @@ pub(super) enum Outcome<R: Release> {
 pub(super) type Checked<R> = (<R as AppTypes>::Command, usize);
 
 impl<R: Release> WriteOrder<R> {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(caller: OrderedCaller) -> Self {
         Self {
             writes: FxHashMap::default(),
             last_number: 0,
@@ -98,6 +107,9 @@ impl<R: Release> WriteOrder<R> {
             refusal: None,
             pause: PAUSE_MIN,
             latency: Duration::ZERO,
+            first_unsorted: None,
+            has_stopped: false,
+            caller,
         }
     }
 
@@ -105,7 +117,7 @@ impl<R: Release> WriteOrder<R> {
     pub(super) fn poll(&mut self, number: u64, cx: &Context<'_>) -> Poll<Outcome<R>> {
         let is_open = |it: &&mut Write<R>| !matches!(it.state, State::Ended(_));
         if let Some(write) = self.writes.get_mut(&number).filter(is_open) {
-            write.waker = Some(cx.waker().clone());
+            write.waker.clone_from(cx.waker());
             return Poll::Pending;
         }
         Poll::Ready(match self.remove(number) {
@@ -123,15 +135,11 @@ impl<R: Release> WriteOrder<R> {
     }
 
     /// Returns whether the intake may pass a write to raft. From then on, the write may be in the log.
-    pub(super) fn claim(
-        &mut self,
-        number: u64,
-        target: &Arc<WriteTarget<R>>,
-        now: Instant,
-    ) -> bool {
+    pub(super) fn claim(&mut self, number: u64, attempt: u32, now: Instant) -> bool {
         let write = self.writes.get_mut(&number).filter(|write| {
-            let is_current = write.attempt.as_ref().is_some_and(|it| Arc::ptr_eq(&it.0, target));
-            is_current && matches!(write.state, State::Queued) && now < write.deadline
+            write.attempts == attempt
+                && matches!(write.state, State::Queued)
+                && now < write.deadline
         });
         write.map(|write| write.state = State::InRaft).is_some()
     }
@@ -144,7 +152,7 @@ impl<R: Release> WriteOrder<R> {
         let Some(write) = self.writes.get_mut(&number) else { return };
         self.waiting += usize::from(matches!(state, State::Waiting));
         if matches!(state, State::Ended(_)) {
-            write.waker.take().into_iter().for_each(Waker::wake);
+            write.waker.wake_by_ref();
         }
         self.waiting -= usize::from(matches!(replace(&mut write.state, state), State::Waiting));
     }

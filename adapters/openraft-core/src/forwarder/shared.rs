@@ -1,9 +1,10 @@
 //! The state that all clones and tasks of a forwarder share.
 
 use super::local_raft::LocalRaft;
-use super::order::{Checked, WriteOrder, WriteTarget};
+use super::order::{Checked, Command, WriteOrder};
 use super::packing::Packing;
 use super::queue;
+use super::replies::Collected;
 use super::restart::RestartGuard;
 use crate::error::{Error, ErrorKind};
 use crate::format::{BoxError, Coder};
@@ -21,10 +22,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
 
-/// Commands and answers up to this size share a block of memory, here and in the transport.
+/// Commands up to this size share a block of memory. In the transport, answers do too.
 const SHARED_BYTES_MAX: usize = 2 << 10;
 const BLOCK_BYTES: usize = 8 << 10;
 
@@ -42,8 +43,9 @@ pub(super) struct Shared<R: Release> {
     pub(super) was_leader: AtomicBool,
     /// Wakes the task that dispatches the writes.
     pub(super) wakes: mpsc::Sender<()>,
-    /// Takes the results of the calls that carry writes.
-    pub(super) sink: Sink,
+    /// Wakes the task that watches the deadlines.
+    pub(super) has_earlier_deadline: Arc<Notify>,
+    pub(super) collected: Mutex<Collected<R>>,
     pub(super) intake: queue::Sender<Request<R>>,
     pub(super) block: Mutex<BytesMut>,
     pub(super) packing: Mutex<Option<Packing<R::Command, R::Response>>>,
@@ -51,17 +53,15 @@ pub(super) struct Shared<R: Release> {
     pub(super) counts_responses: AtomicBool,
 }
 
-type Sink = Arc<dyn Fn(u64, Result<Bytes, (CallErrorKind, bool)>) + Send + Sync>;
-
 /// A write in the queue of the intake.
 pub(super) struct Request<R: Release> {
-    pub(super) owner: Owner<R>,
+    pub(super) owner: Owner,
     pub(super) copy: Option<Checked<R>>,
 }
 
-pub(super) enum Owner<R: Release> {
-    /// A write of this node: its number, and the leader of its current attempt.
-    Own(u64, Arc<WriteTarget<R>>),
+pub(super) enum Owner {
+    /// A write of this node: its number, and that of its current attempt.
+    Own(u64, u32),
     Remote(Remote),
 }
 
@@ -93,28 +93,43 @@ impl<R: Release> Shared<R> {
         member(node) == self.local.own()
     }
 
-    /// Encodes a command for another node. Copies the result out of the pooled buffer, which a slow call would otherwise block.
+    /// Encodes a command for another node.
     pub(super) fn encode(&self, command: &R::Command) -> Result<Bytes, Error> {
-        let commands = &self.local.codec.commands;
-        let bytes = commands.for_leader(command)?;
-        if commands.write.is_none() {
-            return Ok(bytes);
-        }
-        Ok(self.allocate(bytes.len(), |out| out.extend_from_slice(&bytes)))
+        Ok(self.keep(self.local.codec.commands.for_leader(command)?))
     }
 
-    /// Returns the `length` bytes that `write` appends.
-    pub(super) fn allocate(&self, length: usize, write: impl FnOnce(&mut BytesMut)) -> Bytes {
-        if length > SHARED_BYTES_MAX {
-            let mut own = BytesMut::with_capacity(length);
-            write(&mut own);
-            return own.freeze();
+    /// Returns the form in which a write keeps its command for further attempts. With `is_own`, also returns a copy for the local raft.
+    pub(super) fn prepare(
+        &self,
+        command: R::Command,
+        is_own: bool,
+    ) -> Result<(Command<R::Command>, Option<Checked<R>>), Error> {
+        let (coder, bytes_max) = (&self.local.codec.commands, self.local.host.call_bytes_max);
+        let Some((copy, bytes)) = is_own.then(|| coder.for_own_raft(&command, bytes_max)).flatten()
+        else {
+            return Ok((Command::Encoded(self.encode(&command)?), None));
+        };
+        // Drop a small command now, while it is in the cache. The allocator can then reuse its memory for the next one.
+        let length = bytes.len();
+        let is_small = length <= SHARED_BYTES_MAX;
+        let kept =
+            if is_small { Command::Encoded(self.keep(bytes)) } else { Command::Plain(command) };
+        Ok((kept, Some((copy, length))))
+    }
+
+    /// Copies an encoded command out of its spare buffer, which a slow write would otherwise block.
+    fn keep(&self, bytes: Bytes) -> Bytes {
+        if self.local.codec.commands.write.is_none() {
+            return bytes;
+        }
+        if bytes.len() > SHARED_BYTES_MAX {
+            return Bytes::copy_from_slice(&bytes);
         }
         let block = &mut *lock(&self.block);
-        if block.capacity() < length {
+        if block.capacity() < bytes.len() {
             block.reserve(BLOCK_BYTES);
         }
-        write(block);
+        block.extend_from_slice(&bytes);
         block.split().freeze()
     }
 

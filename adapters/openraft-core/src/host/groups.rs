@@ -11,7 +11,7 @@ use rustc_hash::FxHashMap;
 use std::fmt;
 use std::sync::{Arc, Mutex};
 use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 /// The leader's side of a forwarder.
@@ -25,14 +25,14 @@ pub(crate) trait Forwarded: Send + Sync {
 }
 
 /// Keeps the forwarder alive until the write of another node is answered.
-pub(crate) type OpenWrite = watch::Receiver<()>;
+pub(crate) type OpenWrite = Arc<oneshot::Sender<()>>;
 
 pub(crate) struct Group {
     pub(crate) calls: Arc<Calls>,
     /// The group of the transport in which requests arrive. A node whose id differs from that of its host has a separate one.
     pub(crate) inbox: GroupId,
-    /// Takes the writes and reads of other nodes. The sender makes each [`OpenWrite`].
-    forwarded: Option<(Arc<dyn Forwarded>, watch::Sender<()>)>,
+    /// Takes the writes and reads of other nodes. The receiver learns when the last [`OpenWrite`] is dropped.
+    forwarded: Option<(Arc<dyn Forwarded>, OpenWrite, oneshot::Receiver<()>)>,
     /// Each task keeps an earlier forwarder until it has answered its writes. The tasks end with the group.
     replaced: JoinSet<()>,
 }
@@ -44,9 +44,10 @@ impl Group {
 
     pub(crate) fn forward_to(&mut self, forwarded: Arc<dyn Forwarded>, runtime: &Handle) {
         while self.replaced.try_join_next().is_some() {}
-        if let Some((old, writes)) = self.forwarded.replace((forwarded, watch::Sender::new(()))) {
+        let (open, closed) = oneshot::channel();
+        if let Some((old, _, closed)) = self.forwarded.replace((forwarded, open.into(), closed)) {
             let keep = async move {
-                writes.closed().await;
+                let _ = closed.await;
                 drop(old);
             };
             self.replaced.spawn_on(keep, runtime);
@@ -85,9 +86,7 @@ impl Groups {
         let group = lock(&self.inboxes).get(&inbox).copied().unwrap_or(inbox);
         match lock(&self.all).get(&group) {
             Some(Group { inbox: other, .. }) if *other != inbox => Err(no_such_node(group)),
-            Some(Group { forwarded: Some((it, writes)), .. }) => {
-                Ok((it.clone(), writes.subscribe()))
-            }
+            Some(Group { forwarded: Some((it, open, _)), .. }) => Ok((it.clone(), open.clone())),
             _ => Err(format!("group {} has not called Network::forwarder", group.0)),
         }
     }

@@ -4,10 +4,11 @@ use super::bounds::RaftTypes;
 use super::release::V010;
 use crate::format::BoxError;
 use crate::forwarder;
-use crate::forwarder::local_raft::{Answers, LocalRaft, NotWritten, Written};
+use crate::forwarder::local_raft::{LocalRaft, NotWritten, Written};
 use crate::wire::STOPPED;
-use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
+use futures_util::stream::{BoxStream, repeat_with};
+use futures_util::{FutureExt, StreamExt};
 use openraft_010::async_runtime::WatchReceiver;
 use openraft_010::errors::{ClientWriteError, RaftError};
 use openraft_010::metrics::RaftServerMetrics;
@@ -83,29 +84,21 @@ impl<C: RaftTypes, S: RaftStateMachine<C>> LocalRaft<V010<C>> for OwnRaft<C, S> 
         })
     }
 
-    fn write_all<'a>(
-        &'a self,
-        commands: Vec<C::D>,
-        answer: Answers<'a, V010<C>>,
-    ) -> BoxFuture<'a, ()> {
-        Box::pin(async move {
-            let mut left = commands.len();
-            let all = async {
-                self.check_running()?;
-                let results = self.raft.client_write_many(commands, WriteOption::default());
-                let mut results = results.await.map_err(stopped)?;
-                while left > 0 {
-                    let result = results.next().await.ok_or_else(|| stopped(()))?;
-                    let result = result.map_err(stopped)?;
-                    answer(result.map(|it| (it.log_id, it.response)).map_err(not_written));
-                    left -= 1;
-                }
-                Ok::<_, NotWritten>(())
-            };
-            if let Err(error) = all.await {
-                (0..left).for_each(|_| answer(Err(error.clone())));
+    fn write_all(&self, commands: Vec<C::D>) -> BoxStream<'_, Written<V010<C>>> {
+        let results = async move {
+            self.check_running()?;
+            self.raft.client_write_many(commands, WriteOption::default()).await.map_err(stopped)
+        };
+        let results = results.map(|results| match results {
+            Ok(results) => {
+                let written = results.map(|result| {
+                    result.map_err(stopped)?.map(|it| (it.log_id, it.response)).map_err(not_written)
+                });
+                written.chain(repeat_with(|| Err(stopped(())))).left_stream()
             }
-        })
+            Err(error) => repeat_with(move || Err(error.clone())).right_stream(),
+        });
+        results.flatten_stream().boxed()
     }
 
     fn read(&self) -> BoxFuture<'_, Result<Option<LogIdOf<C>>, BoxError>> {

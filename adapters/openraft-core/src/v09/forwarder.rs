@@ -4,9 +4,11 @@ use super::types::RaftTypes;
 use super::wire::V09;
 use crate::format::BoxError;
 use crate::forwarder;
-use crate::forwarder::local_raft::{Answers, LocalRaft, NotWritten, Written};
+use crate::forwarder::local_raft::{LocalRaft, NotWritten, Written};
 use crate::wire::STOPPED;
 use futures_util::future::BoxFuture;
+use futures_util::stream::{self, BoxStream, repeat_with};
+use futures_util::{FutureExt, StreamExt};
 use openraft_09::error::RaftError;
 use openraft_09::impls::OneshotResponder;
 use openraft_09::metrics::RaftServerMetrics;
@@ -86,25 +88,20 @@ impl<C: RaftTypes<Responder = OneshotResponder<C>>> LocalRaft<V09<C>> for OwnRaf
         })
     }
 
-    fn write_all<'a>(
-        &'a self,
-        commands: Vec<C::D>,
-        answer: Answers<'a, V09<C>>,
-    ) -> BoxFuture<'a, ()> {
-        Box::pin(async move {
-            if let Err(refusal) = self.check_leading() {
-                return commands.iter().for_each(|_| answer(Err(refusal.clone())));
-            }
-            let mut receivers = Vec::with_capacity(commands.len());
-            for command in commands {
+    fn write_all(&self, commands: Vec<C::D>) -> BoxStream<'_, Written<V09<C>>> {
+        let results = async move {
+            let (mut receivers, leading) =
+                (Vec::with_capacity(commands.len()), self.check_leading());
+            for command in commands.into_iter().filter(|_| leading.is_ok()) {
                 receivers.push(self.raft.client_write_ff(command).await.ok());
             }
-            for receiver in receivers {
-                let written = async { receiver?.await.ok() }.await;
-                let written = written.ok_or_else(|| unknown(STOPPED));
-                answer(written.and_then(|it| it.map(|it| (it.log_id, it.data)).map_err(unknown)));
-            }
-        })
+            let written = stream::iter(receivers).then(|receiver| async {
+                let written = async { receiver?.await.ok() }.await.ok_or_else(|| unknown(STOPPED));
+                written?.map(|it| (it.log_id, it.data)).map_err(unknown)
+            });
+            written.chain(repeat_with(move || leading.clone().and(Err(unknown(STOPPED)))))
+        };
+        results.flatten_stream().boxed()
     }
 
     fn stored(&self) -> BoxFuture<'_, ()> {

@@ -342,6 +342,42 @@ fn many_large_responses_all_arrive_and_are_not_all_encoded_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_write_ends_at_its_deadline_whichever_writes_have_come_and_gone() {
+    for (at, seed) in [0, 1].into_iter().flat_map(|at| (0..5).map(move |seed| (at, seed))) {
+        let ((links, nodes), mut random) = (three(Serde).await, fastrand::Rng::with_seed(seed));
+        nodes[at].put("a", "1").await;
+        [2, 3].into_iter().for_each(|follower| links.hold(1, follower));
+        let write = async |[pause, limit, patience]: [u32; 3]| {
+            sleep(pause * MS).await;
+            let (start, forwarder) = (Instant::now(), nodes[at].forwarder.clone());
+            let forwarder = forwarder.with_timeout(limit * MS);
+            let written = tokio::time::timeout(patience * MS, forwarder.write(put("a", "2"))).await;
+            assert!(!matches!(written, Ok(Ok(_))));
+            assert_eq!(start.elapsed(), limit.min(patience) * MS, "seed {seed}");
+        };
+        join_all((0..40).map(|_| write([60, 40, 80].map(|most| random.u32(1..most))))).await;
+    }
+}
+
+#[test]
+fn writes_fail_when_the_runtime_of_their_host_ends() {
+    let start = || Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
+    let (runtime, other) = (start(), start());
+    let (_links, nodes) = runtime.block_on(three(Serde));
+    let mut early = Box::pin(nodes[0].forwarder.write(put("a", "1")));
+    assert!(other.block_on(async { (&mut early).now_or_never() }).is_none());
+    let mut queued = Box::pin(nodes[0].forwarder.write(put("a", "2")));
+    assert!(other.block_on(async { (&mut queued).now_or_never() }).is_none());
+    drop(runtime);
+    let end = |write| other.block_on(async { tokio::time::timeout(MS, write).await }).unwrap();
+    assert!(end(early).is_err_and(|it: Error| it.may_have_run()));
+    for write in [queued, Box::pin(nodes[1].forwarder.write(put("a", "3")))] {
+        let error = end(write).unwrap_err();
+        assert_eq!((error.kind(), error.may_have_run()), (ErrorKind::Stopped, false));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn writes_with_different_timeouts_share_an_entry() {
     let (_links, nodes) = three(Serde).await;
     nodes[0].forwarder.set_packing(Some(PACKING));
