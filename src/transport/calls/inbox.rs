@@ -109,10 +109,11 @@ impl<T> Inbox<T> {
         let head = if kind == REQUEST {
             let (group, name_bytes) =
                 (GroupId(rest.u64().ok_or(Incomplete)?), rest.u8().ok_or(Incomplete)?);
-            let name = str::from_utf8(take(rest, name_bytes.into())?);
-            let name = name.map_err(|_| NoFrame::Invalid("a name is not UTF-8"))?;
-            if *self.name != *name {
-                self.name = name.into();
+            let name = take(rest, name_bytes.into())?;
+            if self.name.as_bytes() != name {
+                let name =
+                    str::from_utf8(name).map_err(|_| NoFrame::Invalid("a name is not UTF-8"));
+                self.name = name?.into();
             }
             FrameHead::Request { group, name: self.name.clone() }
         } else {

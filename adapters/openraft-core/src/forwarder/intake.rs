@@ -4,12 +4,13 @@
 //! a sync waits here and not in raft's queue, and shares an entry with the others that wait. They leave as soon as raft has
 //! *stored* the last pack, without waiting for its commit. So no command reaches the disk later than it would without packing.
 
+use super::blocks::BLOCKS;
 use super::local_raft::{LocalRaft, NotWritten, Written};
 use super::order::{Checked, Command};
 use super::packing::{Packing, pack_length};
 use super::queue;
 use super::replies::Replies;
-use super::shared::{Owner, Remote, Request, Shared, catch_panic, detach};
+use super::shared::{Owner, Remote, Request, Shared, catch_panic, may_pin};
 use crate::host::groups::{Forwarded, OpenWrite};
 use crate::mutex::lock;
 use crate::wire::forwarded::Answer;
@@ -70,6 +71,7 @@ pub(super) async fn run<R: Release>(
         }
         let count = waiting.len();
         shared.claim(&mut waiting);
+        shared.detach_remote(&mut waiting);
         let mut commands = Vec::with_capacity(count);
         commands.extend(waiting.drain(..).filter_map(|request| match request {
             Request { owner, copy: Some(copy) } => Some((owner, copy)),
@@ -134,6 +136,16 @@ impl<R: Release> Shared<R> {
         });
     }
 
+    /// Takes the small commands of other nodes out of their connection's memory, if the format may keep their bytes.
+    fn detach_remote(&self, requests: &mut [Request<R>]) {
+        let commands = requests.iter_mut().filter_map(|request| match &mut request.owner {
+            Owner::Remote(Remote { call: Some(call), .. }) => Some(&mut call.request),
+            _ => None,
+        });
+        let shared = commands.filter(|bytes| may_pin(bytes, &self.local.codec.commands));
+        BLOCKS.copy(&mut Vec::from_iter(shared));
+    }
+
     /// Makes a copy of a command for raft, or refuses the command.
     fn copy(self: &Arc<Self>, owner: Owner) -> Option<(Owner, Checked<R>)> {
         let coder = &self.local.codec.commands;
@@ -149,7 +161,7 @@ impl<R: Release> Shared<R> {
                 }
             };
             let length = bytes.len();
-            Ok((coder.at_leader(detach(bytes, coder))?, length))
+            Ok((coder.at_leader(bytes)?, length))
         });
         match copy {
             Ok(copy) => Some((owner, copy)),

@@ -6,6 +6,7 @@
 //! Each write of another node is a call of its own, so it has its own deadline, answer and error. The module [`dispatch`] keeps the writes of
 //! a node in their order. At the leader, the [`intake`] passes the writes of all nodes to raft in batches, and may pack them.
 
+mod blocks;
 mod deadlines;
 mod dispatch;
 mod intake;
@@ -33,7 +34,7 @@ use order::{Outcome, PAUSE_MAX, PAUSE_MIN, WriteOrder};
 use raftwire::error::Fault;
 use raftwire::transport::internal::OrderedCaller;
 use restart::RestartGuard;
-use shared::{Failure, Shared, detach};
+use shared::{Failure, Shared, may_pin};
 use std::fmt::{self, Display};
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -120,7 +121,7 @@ impl<R: Release> Forwarder<R> {
         Self { shared, timeout: TIMEOUT }
     }
 
-    /// Sets the time that each call may take. It is 10 s by default.
+    /// Sets the time that each call may take. It is 10 s by default. The timer for writes runs on the host's runtime.
     #[must_use]
     pub fn with_timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
@@ -215,7 +216,9 @@ impl<R: Release> Forwarder<R> {
         match outcome {
             Outcome::Written(log_id, response) => Ok((log_id, response)),
             Outcome::Answered(target, log_id, response) => {
-                match (shared.responses.decode)(detach(response, &shared.responses)) {
+                let is_shared = may_pin(&response, &shared.responses);
+                let response = if is_shared { Bytes::copy_from_slice(&response) } else { response };
+                match (shared.responses.decode)(response) {
                     Ok(response) => Ok((log_id, response)),
                     Err(it) => Err(Error::failed(
                         &target.leader,

@@ -205,10 +205,9 @@ impl<R: Release> Shared<R> {
     }
 }
 
-/// Copies a small value if the decoded one may keep its bytes. Otherwise it would keep a whole block alive.
-pub(super) fn detach<T>(bytes: Bytes, coder: &Coder<T>) -> Bytes {
-    let is_shared = coder.write.is_none() && bytes.len() <= SHARED_BYTES_MAX;
-    if is_shared { Bytes::copy_from_slice(&bytes) } else { bytes }
+/// Whether a decoded value may keep these bytes of a call, and with them a whole block.
+pub(super) fn may_pin<T>(bytes: &Bytes, coder: &Coder<T>) -> bool {
+    coder.write.is_none() && bytes.len() <= SHARED_BYTES_MAX
 }
 
 /// Turns a panic in the application's format or packing into an error, so that it fails no other write.
