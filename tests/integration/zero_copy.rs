@@ -86,6 +86,39 @@ fn decoded_entries_are_slices_of_the_block() {
 }
 
 #[test]
+fn a_large_payload_stays_where_framed_has_read_it() {
+    use raftwire::codec::framed::{MessageStream, MsgAppV2};
+    use tokio_util::codec::{Decoder, Encoder};
+
+    fn check<C>(mut codec: C)
+    where
+        C: Encoder<Message, Error: std::fmt::Debug>,
+        C: Decoder<Item = raftwire::codec::Frame<Message>, Error: std::fmt::Debug>,
+    {
+        let (mut wire, mut buffer) =
+            (bytes::BytesMut::new(), bytes::BytesMut::with_capacity(8 << 10));
+        (10..20).for_each(|at| codec.encode(app(at, &[payload(1 << 20)]), &mut wire).unwrap());
+        while !wire.is_empty() {
+            // This is what a read of `Framed` does.
+            buffer.reserve(1);
+            let len = wire.len().min(buffer.capacity() - buffer.len()).min(64 << 10);
+            buffer.put((&mut wire).take(len));
+            let read = (buffer.as_ptr(), buffer.len());
+            while let Some(frame) = codec.decode(&mut buffer).unwrap() {
+                let data = frame.message.entries[0].data.as_ref().unwrap();
+                assert!(offset_in(read, data).is_some(), "the payload was copied");
+                if frame.message.index == 19 {
+                    return;
+                }
+            }
+        }
+        panic!("the last frame is missing");
+    }
+    check(MsgAppV2::new(CodecConfig::default()));
+    check(MessageStream::new(CodecConfig::default()));
+}
+
+#[test]
 fn decoded_contexts_and_snapshots_are_slices_of_the_block() {
     let snapshot = Snapshot {
         data: Some(payload(5000)),

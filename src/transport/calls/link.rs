@@ -143,7 +143,7 @@ impl CallLink {
 
     /// Begins an ordered call, and returns its id. Its sink gets exactly one result, unless this fails or the call is withdrawn.
     ///
-    /// With a time, this also fails if the link has retired by then.
+    /// If `now` is given, this also fails if the link has retired by then.
     pub(crate) fn begin(
         &self,
         caller: &OrderedCaller,

@@ -1,4 +1,4 @@
-//! The caller of ordered calls, and the way on which it gets their results.
+//! The caller of ordered calls, and the delivery of their results.
 //!
 //! `link.rs` keeps the calls in their order. `replies.rs` has the callee's end.
 

@@ -55,7 +55,7 @@ struct RepliesState {
 pub(crate) struct Reply {
     replies: Arc<Replies>,
     pub(crate) id: u64,
-    /// The number of cancellations when the call has arrived.
+    /// The number of cancellations when the call arrived.
     cancellations: u64,
 }
 

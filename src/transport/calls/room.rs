@@ -47,7 +47,9 @@ impl Windows {
     }
 }
 
-/// Collects the room of calls that have ended, and frees it when it is dropped. Each release locks its window.
+/// Frees the room of many calls at once, because each release locks its window.
+///
+/// It frees the room when it is dropped, or when it gets room of another window.
 #[derive(Default)]
 pub(crate) struct FreedRoom(Option<OwnedSemaphorePermit>);
 

@@ -24,8 +24,6 @@ pub(crate) struct ProgressTimeout {
     checks: Ticks,
     /// How many checks follow the next one.
     checks_left: u32,
-    /// The time of the last progress or excuse.
-    restarted: Instant,
 }
 
 impl ProgressTimeout {
@@ -33,9 +31,8 @@ impl ProgressTimeout {
         let length = timeout.min(LENGTH_MAX);
         let period = (length / CHECKS).max(Duration::from_millis(1));
         let first_half = length.saturating_sub(period * (CHECKS / 2));
-        let (checks, restarted) = (Ticks::new(period), Instant::now());
-        let mut new = Self { timeout, first_half, checks, checks_left: 0, restarted };
-        new.progress_at(restarted);
+        let mut new = Self { timeout, first_half, checks: Ticks::new(period), checks_left: 0 };
+        new.progress();
         new
     }
 
@@ -52,7 +49,6 @@ impl ProgressTimeout {
     #[inline]
     pub(crate) fn progress_at(&mut self, now: Instant) {
         (self.checks.next, self.checks_left) = (now + self.first_half, CHECKS / 2);
-        self.restarted = now;
     }
 
     /// Records progress at an earlier time, unless there was some since then.
@@ -65,14 +61,8 @@ impl ProgressTimeout {
 
     /// Restarts the timeout, because the peer is not the cause of the wait. The next check comes soon, and wakes the caller.
     pub(crate) fn excuse(&mut self, cx: &mut Context<'_>) {
-        self.restarted = Instant::now();
-        (self.checks.next, self.checks_left) = (self.restarted + self.checks.period(), CHECKS - 1);
+        (self.checks.next, self.checks_left) = (Instant::now() + self.checks.period(), CHECKS - 1);
         let _ = self.poll_expired(cx);
-    }
-
-    /// Returns the length of the timeout if it has passed by `now`. Unlike the checks, this counts a pause of the process in full.
-    pub(crate) fn overdue_at(&self, now: Instant) -> Option<Duration> {
-        (now.saturating_duration_since(self.restarted) > self.timeout).then_some(self.timeout)
     }
 
     /// Whether no check has run since the last progress.

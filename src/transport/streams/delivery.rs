@@ -49,10 +49,11 @@ pub(super) struct Delivery<'a, M: TransportMessage> {
     counters: &'a StreamCounters,
     /// The stream has the answers on a duplex connection. It may be silent, and end between any two frames.
     is_answers: bool,
-    /// The stream ends if this process has not read it for the read timeout, for example because the process was frozen.
+    /// The time of the last poll. The timeout's checks poll the stream, so a gap of a whole timeout means that the process was frozen.
     ///
-    /// The socket may then hold proposals whose clients have long given up. In etcd's dialects, the stream delivers them.
-    ends_when_stale: bool,
+    /// The stream then ends, because it may hold proposals whose clients have long given up.
+    /// This is `None` for streams without proposals, and in etcd's dialects.
+    polled: Option<Instant>,
     /// Bytes that were read together with the response head, and still have to be decoded.
     early: Bytes,
     /// Reads the body of a compressed stream. `decoder` then gets only frames.
@@ -111,7 +112,8 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             kind,
             counters: peer.counters(kind),
             is_answers: false,
-            ends_when_stale: kind == StreamKind::Message && context.identity.dialect.is_some(),
+            polled: (kind == StreamKind::Message && context.identity.dialect.is_some())
+                .then(Instant::now),
             early,
             #[cfg(feature = "compression")]
             decompression: None,
@@ -137,7 +139,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
     ) -> Self {
         let codec = context.identity.codec(StreamKind::Message);
         let mut delivery = Self::new(context, peer, codec, Body::chunked(), pool, early);
-        (delivery.is_answers, delivery.ends_when_stale) = (true, false);
+        (delivery.is_answers, delivery.polled) = (true, None);
         delivery
     }
 
@@ -177,6 +179,12 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
     }
 
     fn poll_once(&mut self, socket: &mut BoxSocket, cx: &mut Context<'_>) -> Poll<ConnectionError> {
+        if let Some(polled) = &mut self.polled {
+            let (now, timeout) = (Instant::now(), self.context.config.timeouts.read);
+            if now - std::mem::replace(polled, now) > timeout {
+                return Poll::Ready(ConnectionError::Stale(timeout));
+            }
+        }
         if !self.may_be_silent()
             && let Poll::Ready(timeout) = self.timeout.poll_expired(cx)
         {
@@ -330,11 +338,6 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
         socket: &BoxSocket,
         cx: &mut Context<'_>,
     ) -> Result<Delivered, ConnectionError> {
-        if self.ends_when_stale
-            && let Some(timeout) = self.timeout.overdue_at(now)
-        {
-            return Err(ConnectionError::Stale(timeout));
-        }
         self.context.emit(&Event::Read { peer: self.peer.id, kind: self.kind });
         self.counters.read(bytes);
         self.peer.progress.read(self.kind.into(), bytes);

@@ -1,7 +1,8 @@
 //! Ends each write at its own deadline. One timer serves all writes of a node.
 //!
-//! Most writes end long before their deadlines. So a new write only lowers one time, and the deadlines are sorted when that time has come.
+//! Most writes end long before their deadlines. So a new write only updates `first_unsorted`, the earliest deadline. The others are sorted when that time has come.
 
+use super::order::WriteOrder;
 use super::shared::Shared;
 use crate::mutex::lock;
 use crate::wire::release::Release;
@@ -11,8 +12,27 @@ use std::sync::{Arc, Weak};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-/// The deadlines and the numbers of the writes that were open at the last sorting.
-type Sorted = BinaryHeap<Reverse<(Instant, u64)>>;
+/// The writes that were open at the last sorting.
+#[derive(Default)]
+struct Sorted {
+    /// The deadline and the number of each write.
+    deadlines: BinaryHeap<Reverse<(Instant, u64)>>,
+    last_number: u64,
+}
+
+impl Sorted {
+    /// Adds the new writes. Looks up their numbers, unless a pass over all open writes is quicker.
+    fn update<R: Release>(&mut self, order: &WriteOrder<R>) {
+        let new =
+            std::mem::replace(&mut self.last_number, order.last_number) + 1..=order.last_number;
+        let entry = |number| Some(Reverse((order.writes.get(&number)?.deadline, number)));
+        if self.deadlines.len().saturating_add(new.size_hint().0) < 2 * order.writes.len() {
+            self.deadlines.extend(new.filter_map(entry));
+        } else {
+            self.deadlines = order.writes.keys().copied().filter_map(entry).collect();
+        }
+    }
+}
 
 /// Fails all writes when it is dropped. If the host's runtime has ended, nothing else would end them.
 struct StopOnDrop<R: Release>(Weak<Shared<R>>);
@@ -28,7 +48,7 @@ pub(super) fn run<R: Release>(
     shared: Weak<Shared<R>>,
     has_earlier: Arc<Notify>,
 ) -> impl Future<Output = ()> {
-    let (shared, mut sorted) = (StopOnDrop(shared), Sorted::new());
+    let (shared, mut sorted) = (StopOnDrop(shared), Sorted::default());
     async move {
         while let Some(next) = shared.0.upgrade().map(|it| it.expire(&mut sorted)) {
             match next {
@@ -44,16 +64,16 @@ impl<R: Release> Shared<R> {
     fn expire(&self, sorted: &mut Sorted) -> Option<Instant> {
         let (order, now) = (&mut *lock(&self.order), Instant::now());
         if order.first_unsorted.take_if(|deadline| *deadline <= now).is_some() {
-            *sorted = order.writes.iter().map(|it| Reverse((it.1.deadline, *it.0))).collect();
+            sorted.update(order);
         }
-        while let Some(&Reverse((deadline, number))) = sorted.peek() {
+        while let Some(&Reverse((deadline, number))) = sorted.deadlines.peek() {
             if deadline > now && order.writes.contains_key(&number) {
                 return Some(order.first_unsorted.map_or(deadline, |it| it.min(deadline)));
             }
-            sorted.pop();
+            sorted.deadlines.pop();
             self.give_up(order, number);
         }
-        *sorted = Sorted::new();
+        sorted.deadlines.shrink_to_fit();
         order.first_unsorted
     }
 }

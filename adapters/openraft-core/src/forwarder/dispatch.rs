@@ -11,7 +11,7 @@ use super::order::{
     Checked, Command, GRACE_MIN, Outcome, PAUSE_MAX, PAUSE_MIN, State, Write, WriteOrder,
     WriteTarget,
 };
-use super::shared::{Failure, Owner, Request, Shared};
+use super::shared::{Failure, Owner, Request, Shared, catch_panic};
 use crate::error::{Error, ErrorKind};
 use crate::mutex::lock;
 use crate::wire::forwarded::WRITE;
@@ -57,6 +57,7 @@ impl<R: Release> Shared<R> {
             order.first_unsorted = Some(deadline);
             self.has_earlier_deadline.notify_one();
         }
+        let waker = Some(waker);
         let write =
             Write { command, state: State::Waiting, attempt: None, attempts: 0, deadline, waker };
         let number = order.last_number;
@@ -105,13 +106,13 @@ impl<R: Release> Shared<R> {
                 .begin_ordered_call(&mut order.caller, route, bytes, number, now)
                 .map(State::Called)
                 .map_err(|it| self.call_failure(target, (it, false))),
-            (Some(_), Command::Plain(command)) => match self.encode(command) {
+            (Some(_), Command::Plain(command)) => match catch_panic(|| Ok(self.encode(command)?)) {
                 Ok(bytes) => {
                     let target = target.clone();
                     write.command = Command::Encoded(bytes);
                     return self.send(order, number, target, None, now);
                 }
-                Err(error) => Err(Failure::Final(error)),
+                Err(error) => Err(Failure::Final(Error::local(ErrorKind::Invalid, error))),
             },
         };
         match state {
@@ -156,17 +157,34 @@ impl<R: Release> Shared<R> {
     }
 
     /// Takes the results of this node's raft, each with the number of its write.
-    pub(super) fn written(&self, results: impl IntoIterator<Item = (u64, Written<R>)>) {
-        use {Failure::*, NotWritten::*};
+    pub(super) fn written(&self, results: impl Iterator<Item = (u64, Written<R>)>) {
         let order = &mut *lock(&self.order);
-        for (number, written) in results {
-            self.end(order, number, |target| match written {
-                Ok((log_id, response)) => Ok(Outcome::Written(log_id, response)),
-                Err(Refused(why)) => Err(Retryable(Error::unavailable(&target.leader, why))),
-                Err(Invalid(why)) => Err(Final(Error::invalid(&target.leader, why))),
-                Err(Unknown(why)) => Err(Final(Error::failed(&target.leader, why))),
-            });
+        results.for_each(|(number, written)| self.end_own(order, number, written));
+    }
+
+    /// Takes the result of a write that its caller has passed to raft itself.
+    pub(super) fn written_alone(&self, number: u64, written: Written<R>) {
+        let order = &mut *lock(&self.order);
+        let Some(write) = order.writes.get_mut(&number) else { return };
+        // The caller is running, and needs no wake-up.
+        write.waker = None;
+        match (written, &mut write.state) {
+            // The caller has polled only after the deadline. The result is still valid.
+            (Ok((log_id, response)), State::Ended(outcome)) => {
+                *outcome = Outcome::Written(log_id, response);
+            }
+            (written, _) => self.end_own(order, number, written),
         }
+    }
+
+    fn end_own(&self, order: &mut WriteOrder<R>, number: u64, written: Written<R>) {
+        use {Failure::*, NotWritten::*};
+        self.end(order, number, |target| match written {
+            Ok((log_id, response)) => Ok(Outcome::Written(log_id, response)),
+            Err(Refused(why)) => Err(Retryable(Error::unavailable(&target.leader, why))),
+            Err(Invalid(why)) => Err(Final(Error::invalid(&target.leader, why))),
+            Err(Unknown(why)) => Err(Final(Error::failed(&target.leader, why))),
+        });
     }
 
     /// Ends the attempt of a write.
@@ -208,6 +226,7 @@ impl<R: Release> Shared<R> {
     /// Removes a write whose caller has gone. Afterwards it is not sent.
     pub(super) fn leave(&self, number: u64) {
         let mut order = lock(&self.order);
+        order.writes.entry(number).and_modify(|write| write.waker = None);
         self.give_up(&mut order, number);
         let write = order.remove(number);
         // Dropping the command runs the application's code.

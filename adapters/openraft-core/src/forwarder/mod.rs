@@ -186,7 +186,7 @@ impl<R: Release> Forwarder<R> {
         let ended = poll_fn(|cx| {
             if let Some(Poll::Ready(written)) = alone.as_mut().map(|it| it.poll_unpin(cx)) {
                 alone = None;
-                shared.written([(number, written)]);
+                shared.written_alone(number, written);
             }
             if std::mem::take(&mut is_first_poll) {
                 // The write already has this waker, and its end wakes it.

@@ -39,7 +39,7 @@ pub(super) struct WriteOrder<R: Release> {
     pub(super) refusal: Option<(R::Id, Error, Instant)>,
     pub(super) pause: Duration,
     pub(super) latency: Duration,
-    /// No write that the module `deadlines` has not sorted yet has an earlier deadline.
+    /// The earliest deadline among the writes that were added since the module `deadlines` last sorted them.
     pub(super) first_unsorted: Option<Instant>,
     /// Whether the host's runtime has ended.
     pub(super) has_stopped: bool,
@@ -47,7 +47,7 @@ pub(super) struct WriteOrder<R: Release> {
     pub(super) caller: OrderedCaller,
 }
 
-/// A leader that takes writes. Each attempt after a failure has a new one.
+/// A leader that takes writes.
 pub(super) struct WriteTarget<R: Release> {
     pub(super) leader: R::Id,
     /// `None` for the raft of this node.
@@ -62,7 +62,7 @@ pub(super) struct Write<R: Release> {
     /// How often the write was passed to the intake of this node.
     pub(super) attempts: u32,
     pub(super) deadline: Instant,
-    pub(super) waker: Waker,
+    pub(super) waker: Option<Waker>,
 }
 
 /// A command that has passed the check of its format.
@@ -117,7 +117,7 @@ impl<R: Release> WriteOrder<R> {
     pub(super) fn poll(&mut self, number: u64, cx: &Context<'_>) -> Poll<Outcome<R>> {
         let is_open = |it: &&mut Write<R>| !matches!(it.state, State::Ended(_));
         if let Some(write) = self.writes.get_mut(&number).filter(is_open) {
-            write.waker.clone_from(cx.waker());
+            write.waker.get_or_insert_with(|| cx.waker().clone()).clone_from(cx.waker());
             return Poll::Pending;
         }
         Poll::Ready(match self.remove(number) {
@@ -152,7 +152,7 @@ impl<R: Release> WriteOrder<R> {
         let Some(write) = self.writes.get_mut(&number) else { return };
         self.waiting += usize::from(matches!(state, State::Waiting));
         if matches!(state, State::Ended(_)) {
-            write.waker.wake_by_ref();
+            write.waker.take().into_iter().for_each(Waker::wake);
         }
         self.waiting -= usize::from(matches!(replace(&mut write.state, state), State::Waiting));
     }

@@ -48,16 +48,17 @@ impl<'a, R: Release> Replies<'a, R> {
             Err(error) => return call.answer(Err(error)),
         };
         let length = answer.encoded_len();
-        if !call.is_congested(length) {
-            if length <= Answers::BYTES_MAX {
-                return self.collected.remote.add(call, |out| answer.encode_raw(out));
-            }
-            // Do not let the encoder's buffer grow with all long responses of a batch.
-            self.encoder = None;
+        let is_congested = call.is_congested(length);
+        if length <= Answers::BYTES_MAX && !is_congested {
+            return self.collected.remote.add(call, |out| answer.encode_raw(out));
+        }
+        // More long responses may follow. Earlier results must not wait for them, and the encoder's buffer must not grow with them.
+        self.send();
+        self.encoder = None;
+        if !is_congested {
             return call.answer(Ok(answer.into_bytes()));
         }
-        // Wait before encoding. The response may share memory with the state machine, but its encoding is a copy.
-        self.encoder = None;
+        // Drop the encoding, and make it again after the wait. The response may share memory with the state machine, but its encoding is a copy.
         let shared = self.shared.clone();
         self.shared.local.host.runtime.spawn(async move {
             call.decongested(length).await;
@@ -66,16 +67,20 @@ impl<'a, R: Release> Replies<'a, R> {
             }
         });
     }
-}
 
-impl<R: Release> Drop for Replies<'_, R> {
-    fn drop(&mut self) {
+    fn send(&mut self) {
         let Collected { own, remote } = &mut *self.collected;
         remote.send();
         if !own.is_empty() {
             self.shared.written(own.drain(..));
             own.shrink_to(KEPT_RESULTS_MAX);
         }
+    }
+}
+
+impl<R: Release> Drop for Replies<'_, R> {
+    fn drop(&mut self) {
+        self.send();
     }
 }
 

@@ -359,6 +359,19 @@ async fn a_write_ends_at_its_deadline_whichever_writes_have_come_and_gone() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_write_that_commits_in_time_succeeds_although_it_is_polled_late() {
+    let (_links, nodes) = three(Serde).await;
+    for node in &nodes {
+        node.put("a", "1").await;
+        let forwarder = node.forwarder.clone().with_timeout(100 * MS);
+        let mut write = Box::pin(forwarder.write(put("a", "2")));
+        assert!((&mut write).now_or_never().is_none());
+        sleep(200 * MS).await;
+        write.await.unwrap();
+    }
+}
+
 #[test]
 fn writes_fail_when_the_runtime_of_their_host_ends() {
     let start = || Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();

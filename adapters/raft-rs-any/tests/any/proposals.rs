@@ -121,6 +121,29 @@ async fn a_deposed_leader_does_not_pass_an_old_proposal_on() {
     assert_eq!(cluster.applied(3), b"n");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_was_frozen_for_the_read_timeout_drops_the_proposals_in_its_stream() {
+    for (frozen_s, expected) in [(2, &b"on"[..]), (6, b"n")] {
+        let links = Links::new(100, Duration::from_millis(50));
+        let [leader, follower] = [1, 2].map(|id| Host::linked(&links, id, 2));
+        let propose = |value| {
+            let mut proposal = message(MsgPropose, 2, 1);
+            proposal.entries[0].data = vec![value].into();
+            follower.network.send([proposal]);
+        };
+        sleep(Duration::from_secs(1)).await;
+        propose(b'o');
+        // The proposal is on its way when the clock jumps.
+        sleep(TURN).await;
+        tokio::time::advance(Duration::from_secs(frozen_s)).await;
+        sleep(Duration::from_secs(1)).await;
+        propose(b'n');
+        for value in expected {
+            assert_eq!(leader.message().await.entries[0].data[..], [*value]);
+        }
+    }
+}
+
 #[test]
 fn a_loop_that_steps_messages_itself_gets_the_same_checks() {
     let mut follower = raw_node_with(&raft::Config::new(2), three_voters());
