@@ -62,7 +62,7 @@ pub enum ConnectionError {
     Io(io::Error),
     /// The peer sent nothing for this long.
     ReadTimeout(Duration),
-    /// This process has not read the stream for this long. So the unread messages may be too old, and are dropped.
+    /// This process has not read the stream for this long. Its proposals are dropped, because they may be too old.
     Stale(Duration),
     /// The peer sent less than 64 KiB of an HTTP body in this time.
     SlowBody(Duration),

@@ -49,11 +49,12 @@ pub(super) struct Delivery<'a, M: TransportMessage> {
     counters: &'a StreamCounters,
     /// The stream has the answers on a duplex connection. It may be silent, and end between any two frames.
     is_answers: bool,
-    /// The time of the last poll. The timeout's checks poll the stream, so a gap of a whole timeout means that the process was frozen.
-    ///
-    /// The stream then ends, because it may hold proposals whose clients have long given up.
-    /// This is `None` for streams without proposals, and in etcd's dialects.
+    /// The time of the last poll. It is `None` for streams without proposals, and in etcd's dialects.
     polled: Option<Instant>,
+    /// The stream was not polled for a whole timeout, so the process was frozen. The clients of its proposals have long given up.
+    ///
+    /// The stream ends after this poll. Until then it delivers no proposals, but still votes, which may depose this leader.
+    is_stale: bool,
     /// Bytes that were read together with the response head, and still have to be decoded.
     early: Bytes,
     /// Reads the body of a compressed stream. `decoder` then gets only frames.
@@ -114,6 +115,7 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
             is_answers: false,
             polled: (kind == StreamKind::Message && context.identity.dialect.is_some())
                 .then(Instant::now),
+            is_stale: false,
             early,
             #[cfg(feature = "compression")]
             decompression: None,
@@ -156,11 +158,17 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
         socket: &mut BoxSocket,
         cx: &mut Context<'_>,
     ) -> Poll<ConnectionError> {
-        // A panic in the handler ends this stream only.
-        let Ok(polled) = catch_unwind(AssertUnwindSafe(|| self.poll_once(socket, cx))) else {
-            return Poll::Ready(ConnectionError::Panicked);
-        };
-        polled
+        let timeout = self.context.config.timeouts.read;
+        if let Some(polled) = &mut self.polled {
+            let last = std::mem::replace(polled, Instant::now());
+            self.is_stale = *polled - last > timeout;
+        }
+        match catch_unwind(AssertUnwindSafe(|| self.poll_once(socket, cx))) {
+            // A panic in the handler ends this stream only.
+            Err(_) => Poll::Ready(ConnectionError::Panicked),
+            Ok(_) if self.is_stale => Poll::Ready(ConnectionError::Stale(timeout)),
+            Ok(polled) => polled,
+        }
     }
 
     /// Whether the peer has no reason to send.
@@ -179,12 +187,6 @@ impl<'a, M: TransportMessage> Delivery<'a, M> {
     }
 
     fn poll_once(&mut self, socket: &mut BoxSocket, cx: &mut Context<'_>) -> Poll<ConnectionError> {
-        if let Some(polled) = &mut self.polled {
-            let (now, timeout) = (Instant::now(), self.context.config.timeouts.read);
-            if now - std::mem::replace(polled, now) > timeout {
-                return Poll::Ready(ConnectionError::Stale(timeout));
-            }
-        }
         if !self.may_be_silent()
             && let Poll::Ready(timeout) = self.timeout.poll_expired(cx)
         {

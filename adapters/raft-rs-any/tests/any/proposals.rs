@@ -4,7 +4,7 @@ use crate::cluster::{Host, Node};
 use crate::{Build, message, raw_node_with, three_voters};
 use raft::Error;
 use raft::eraftpb::Message;
-use raft::eraftpb::MessageType::MsgPropose;
+use raft::eraftpb::MessageType::{MsgPropose, MsgRequestVote};
 use raftwire::transport::PeerStats;
 use raftwire_raft_rs_any::{Drives, Input, MemberId};
 use raftwire_testkit::links::Links;
@@ -123,7 +123,7 @@ async fn a_deposed_leader_does_not_pass_an_old_proposal_on() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_was_frozen_for_the_read_timeout_drops_the_proposals_in_its_stream() {
-    for (frozen_s, expected) in [(2, &b"on"[..]), (6, b"n")] {
+    for (frozen_s, expected) in [(2, &b"nov"[..]), (6, b"nv")] {
         let links = Links::new(100, Duration::from_millis(50));
         let [leader, follower] = [1, 2].map(|id| Host::linked(&links, id, 2));
         let propose = |value| {
@@ -133,14 +133,24 @@ async fn a_leader_that_was_frozen_for_the_read_timeout_drops_the_proposals_in_it
         };
         sleep(Duration::from_secs(1)).await;
         propose(b'o');
-        // The proposal is on its way when the clock jumps.
+        follower.network.send([message(MsgRequestVote, 2, 1)]);
+        // Both messages are on their way when the clock jumps.
         sleep(TURN).await;
         tokio::time::advance(Duration::from_secs(frozen_s)).await;
         sleep(Duration::from_secs(1)).await;
         propose(b'n');
-        for value in expected {
-            assert_eq!(leader.message().await.entries[0].data[..], [*value]);
+        let mut arrived = Vec::new();
+        while arrived.last() != Some(&b'n') {
+            let message = leader.message().await;
+            arrived.push(if message.msg_type == MsgPropose {
+                message.entries[0].data[0]
+            } else {
+                b'v'
+            });
         }
+        // The vote has a lane of its own.
+        arrived.sort_unstable();
+        assert_eq!(arrived, expected);
     }
 }
 

@@ -81,10 +81,10 @@ impl<M: TransportMessage> Delivery<'_, M> {
         cx: &mut Context<'_>,
     ) -> Result<Delivered, ConnectionError> {
         let (context, from) = (self.context, self.peer.id);
-        if self.held.len() > 0 {
+        if self.held.len() > 0 && !self.is_stale {
             tally.delivered += self.deliver_held(cx);
         }
-        if !self.held_groups.is_empty() {
+        if !self.held_groups.is_empty() && !self.is_stale {
             tally.delivered += self.deliver_held_groups(cx);
         }
         let waits_for_appends = self.kind == StreamKind::MsgApp && !context.config.has_groups;
@@ -159,7 +159,7 @@ impl<M: TransportMessage> Delivery<'_, M> {
             return None;
         }
         tally.has_request |= matches!(class, MessageClass::Proposal | MessageClass::ReadIndex);
-        Some(class)
+        (!self.is_stale || !class.is_bulk()).then_some(class)
     }
 
     /// Whether a message of `group` can be delivered now. Only appends, proposals and own messages ever wait.
