@@ -49,7 +49,7 @@ pub(crate) struct Target<R: Release> {
     is_peer: AtomicBool,
     /// How many calls of appends have timed out.
     pub(crate) timeouts: AtomicU32,
-    /// Whether the node has accepted the last append that it has answered.
+    /// Whether the node has accepted the last append that it has answered, and no message was lost since.
     pub(crate) is_matched: AtomicBool,
     refusals: Throttle,
 }
@@ -160,6 +160,8 @@ impl<R: Release> Target<R> {
     }
 
     fn lost(&self, what: &str) -> RpcFailure<R::Id> {
+        // A large append could outlive its call in the queue of a node that is down, and would then be sent twice.
+        self.is_matched.store(false, Relaxed);
         let host = &self.local.host;
         let fault = host.directory.fault(self.member);
         self.unreachable(fault.unwrap_or_else(|| host.fallback.explain(self.member, what)))
