@@ -1,8 +1,8 @@
 //! Passes the writes of all nodes to the raft of this one, in the order of their arrival. Each gets its own answer.
 //!
-//! openraft 0.9 syncs its log once for each entry, and takes no other write meanwhile. With packing, a command that arrives during
-//! a sync waits here and not in raft's queue, and shares an entry with the others that wait. They leave as soon as raft has
-//! *stored* the last pack, without waiting for its commit. So no command reaches the disk later than it would without packing.
+//! openraft 0.9 syncs its log once for each entry. While writes wait in its queue, it commits nothing and sends no heartbeat.
+//! So a command that arrives during a sync waits here instead. The next commands leave as soon as raft has *stored* the last ones,
+//! without waiting for their commit. With packing they share an entry. Without it, they leave in portions that take about [`PORTION_TIME`].
 
 use super::blocks::BLOCKS;
 use super::local_raft::{LocalRaft, NotWritten, Written};
@@ -17,19 +17,23 @@ use crate::wire::forwarded::Answer;
 use crate::wire::one_line;
 use crate::wire::release::Release;
 use bytes::Bytes;
-use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use raftwire::transport::Call;
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::sync::{Arc, Weak};
 use std::task::{Poll, ready};
+use std::time::Duration;
 use tokio::task::unconstrained;
 use tokio::time::Instant;
 
 /// How many requests the intake takes from its queue at once.
 const BATCH_WRITES_MAX: usize = 1024;
+
+/// This is well below openraft's default heartbeat interval of 50 ms.
+const PORTION_TIME: Duration = Duration::from_millis(20);
 
 /// Runs the intake of a forwarder. Ends when the forwarder is dropped.
 pub(super) async fn run<R: Release>(
@@ -39,13 +43,14 @@ pub(super) async fn run<R: Release>(
 ) {
     let (forwarder, raft) = (&forwarder, &*raft);
     let (mut running, mut storing) = (FuturesUnordered::new(), FuturesUnordered::new());
-    let (mut waiting, mut count_max) = (Vec::new(), 0);
+    let (mut waiting, mut count_max, mut portion_max) = (VecDeque::new(), 0, 1);
+    let mut portion = Vec::new();
     loop {
         tokio::select! {
             // Send the commands to raft first. Only then ask raft whether it has stored everything.
             biased;
             Some(()) = running.next() => continue,
-            Some(()) = storing.next() => {}
+            Some(fitting) = storing.next() => portion_max = Option::unwrap_or(fitting, portion_max),
             is_open = queue.wait() => {
                 if !is_open {
                     return;
@@ -60,7 +65,7 @@ pub(super) async fn run<R: Release>(
         }
         let packing = *lock(&shared.packing);
         // Only the leader gathers commands. A follower must refuse them at once, even if its disk hangs.
-        let gathers = R::SYNCS_EACH_ENTRY && packing.is_some() && shared.leads();
+        let gathers = R::SYNCS_EACH_ENTRY && shared.leads();
         if gathers && !storing.is_empty() {
             // While a disk hangs, callers give up. Drop their writes, so that the queue does not grow.
             if waiting.len() > count_max {
@@ -69,20 +74,28 @@ pub(super) async fn run<R: Release>(
             }
             continue;
         }
-        let count = waiting.len();
-        shared.claim(&mut waiting);
-        shared.detach_remote(&mut waiting);
+        let count_all = waiting.len();
+        let count =
+            if gathers && packing.is_none() { portion_max.min(count_all) } else { count_all };
+        portion.extend(waiting.drain(..count));
+        shared.claim(&mut portion);
+        shared.detach_remote(&mut portion);
         let mut commands = Vec::with_capacity(count);
-        commands.extend(waiting.drain(..).filter_map(|request| match request {
+        commands.extend(portion.drain(..).filter_map(|request| match request {
             Request { owner, copy: Some(copy) } => Some((owner, copy)),
             Request { owner, copy: None } => shared.copy(owner),
         }));
-        waiting.shrink_to(4 * count);
-        count_max = 0;
-        if commands.is_empty() {
+        portion.shrink_to(4 * count);
+        waiting.shrink_to(4 * count_all);
+        count_max = 2 * waiting.len();
+        let (entries, mut owners) = shared.pack(packing, commands);
+        if gathers {
+            let (began, count) = (Instant::now(), entries.len());
+            storing.push(raft.stored().map(move |()| fitting_entries(count, began.elapsed())));
+        }
+        if entries.is_empty() {
             continue;
         }
-        let (entries, mut owners) = shared.pack(packing, commands);
         // Do not let tokio's budget interrupt a batch. A later batch could then reach raft first.
         let mut results = raft.write_all(entries);
         running.push(unconstrained(poll_fn(move |cx| {
@@ -95,10 +108,14 @@ pub(super) async fn run<R: Release>(
             }
             Poll::Ready(())
         })));
-        if gathers {
-            storing.push(raft.stored());
-        }
     }
+}
+
+/// Returns how many entries raft stores in [`PORTION_TIME`], if it has needed `time` for `count` entries.
+fn fitting_entries(count: usize, time: Duration) -> Option<usize> {
+    let each = time.checked_div(u32::try_from(count).ok()?)?;
+    let fitting = PORTION_TIME.as_nanos() / each.as_nanos().max(1);
+    Some(usize::try_from(fitting).unwrap_or(usize::MAX).max(1))
 }
 
 /// Yields once, so that other ready tasks can add their writes to the batch.

@@ -52,7 +52,7 @@ impl<T> Receiver<T> {
     }
 
     /// Moves the oldest items to the end of `taken`.
-    pub(super) fn take(&self, taken: &mut Vec<T>, count_max: usize) {
+    pub(super) fn take(&self, taken: &mut impl Extend<T>, count_max: usize) {
         if let Some(items) = lock(&self.0).as_mut().filter(|items| !items.is_empty()) {
             let count = items.len();
             taken.extend(items.drain(..count.min(count_max)));

@@ -1,10 +1,11 @@
-//! Packing on a log that syncs. The clock is paused, and its timers have steps of a millisecond.
+//! Packs and portions on a log that syncs. The clock is paused, and its timers have steps of a millisecond.
 
 use crate::shared::batches::PACKING;
 use crate::shared::cluster::{MINUTE, Node, WAIT, put};
 use crate::shared::simulated::{MS, distant, host};
 use crate::store::{Command, Store};
 use crate::{Log, Raft};
+use futures_util::future::join_all;
 use openraft::Config;
 use raftwire::transport::StreamKind;
 use raftwire_openraft_09::{ErrorKind, GroupId, Packing, Serde, member_of};
@@ -94,6 +95,23 @@ async fn writers_that_do_not_move_in_step_share_their_syncs() {
     for at in [0, 1] {
         let [single, packed] = compare(at, 64, 10, 2).await;
         assert!(packed * 6 < single, "at {at}: {packed:?} against {single:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_without_packing_commits_while_the_leader_still_syncs_its_rest() {
+    for at in [0, 1] {
+        let links = distant(2 * MS);
+        let (nodes, began) = (three(&links, 10 * MS, false).await, Instant::now());
+        let write = async |_| {
+            nodes[at].forwarder.write(put("key", "value")).await.unwrap();
+            began.elapsed()
+        };
+        let mut ends = vec![Duration::ZERO];
+        ends.extend(join_all((0..100).map(write)).await);
+        // A pause of 150 ms would cause an election with openraft's default settings.
+        assert!(ends.array_windows().all(|[one, next]| *next < *one + 100 * MS), "{ends:?}");
+        assert!(began.elapsed() < 1250 * MS, "{ends:?}");
     }
 }
 
