@@ -4,7 +4,7 @@
 
 use super::figures::Figure;
 use super::{Outcome, limits, mean};
-use crate::scene::{Event, Habit, Raft, Scene, WRITE_INTERVAL_MS, WRITES_BESIDE, Who};
+use crate::scene::{Event, Habit, Raft, Scene, WRITE_INTERVAL_MS, Who};
 
 /// A figure that is clearly worse.
 pub(super) struct Case<'a> {
@@ -17,7 +17,7 @@ pub(super) struct Case<'a> {
 /// Returns what the cause costs in the figure of a case, if the exception applies.
 type Cost = fn(&Case<'_>) -> Option<f64>;
 
-const EXCEPTIONS: [(&str, Cost); 12] = [
+const EXCEPTIONS: [(&str, Cost); 13] = [
     ("handshakes", handshakes),
     ("redials", redials),
     ("larger log", larger_log),
@@ -29,6 +29,7 @@ const EXCEPTIONS: [(&str, Cost); 12] = [
     ("deposed leader", deposed_leader),
     ("no queue", no_queue),
     ("old queue", old_queue),
+    ("second attempt", second_attempt),
     ("leader's log", leaders_log),
 ];
 
@@ -97,7 +98,7 @@ fn busy_link(case: &Case<'_>) -> Option<f64> {
     let writes = ms / WRITE_INTERVAL_MS as f64 * case.scene.groups as f64;
     match (case.figure.name, case.scene.habit) {
         ("longest wait" | "slowest landing" | "late landing", _) => Some(ms),
-        ("old values", _) => Some(writes),
+        ("old values", _) | ("failed writes", Habit::Repeats { .. }) => Some(writes),
         // On average, a write waits for half of the load.
         ("repeats", Habit::Repeats { after_ms }) => {
             Some(writes * time_ms(mean(case.ours, |it| it.large_bytes)) / 2.0 / after_ms as f64)
@@ -149,11 +150,11 @@ fn open_connection(case: &Case<'_>) -> Option<f64> {
         .then(|| losses.sum::<f64>() * case.scene.groups as f64)
 }
 
-/// openraft 0.9 syncs each entry alone, and sends no heartbeat meanwhile. So a hanging sync, or many writes at once, cause an election on any network.
+/// openraft 0.9 syncs each entry alone, and sends no heartbeat meanwhile. So a hanging sync causes an election on any network.
 /// On raftwire another node wins it, and those writes fail. With slow name lookups, the followers on tonic cannot
 /// reach each other in time. The old leader wins again, and commits them.
 fn quick_election(case: &Case<'_>) -> Option<f64> {
-    let Scene { raft, sync_ms, events, .. } = case.scene;
+    let Scene { raft, events, .. } = case.scene;
     let writes = events.iter().map(|event| match *event {
         Event::Burst { count, stall_ms: ms @ 1.., .. } => {
             count + u32::try_from(ms / WRITE_INTERVAL_MS).unwrap_or(0)
@@ -161,9 +162,6 @@ fn quick_election(case: &Case<'_>) -> Option<f64> {
         Event::SlowDisk { who: Who::Leader, ms, .. } => {
             u32::try_from(ms / WRITE_INTERVAL_MS).unwrap_or(0)
         }
-        _ if *sync_ms == 0 => 0,
-        Event::LargeEntries { count, .. } | Event::Burst { count, .. } => count,
-        Event::LargeAnswers { count, .. } => count + (count + 2) * WRITES_BESIDE,
         _ => 0,
     });
     let applies = *raft == Raft::Openraft09 && case.scene.lookup_ms() > 0;
@@ -211,6 +209,13 @@ fn old_queue(case: &Case<'_>) -> Option<f64> {
         "old values" => Some((ms * groups) as f64 / (WRITE_INTERVAL_MS * nodes) as f64),
         _ => None,
     }
+}
+
+/// A deposed leader of openraft 0.9 fails the writes in its queue on tonic. On raftwire it refuses them, so they are sent again.
+/// During a switch, the new leader may be an old node. The writes then take the old network, which keeps no order.
+fn second_attempt(case: &Case<'_>) -> Option<f64> {
+    let applies = case.scene.raft == Raft::Openraft09 && !case.scene.old_nodes.is_empty();
+    (applies && case.figure.name == "overtaken").then(|| -case.more(|it| it.seen.failed_writes))
 }
 
 /// A leader of raft-rs appends its own client's write at once. If it loses its term before the commit, the write lands after
