@@ -160,7 +160,7 @@ impl<R: Release> Target<R> {
     }
 
     fn lost(&self, what: &str) -> RpcFailure<R::Id> {
-        // A large append could outlive its call in the queue of a node that is down, and would then be sent twice.
+        // This forces a probe before the next large append. Otherwise that append could outlive its call in the queue, and be sent twice.
         self.is_matched.store(false, Relaxed);
         let host = &self.local.host;
         let fault = host.directory.fault(self.member);

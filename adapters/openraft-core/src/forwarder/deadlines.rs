@@ -1,6 +1,6 @@
 //! Ends each write at its own deadline. One timer serves all writes of a node.
 //!
-//! Most writes end long before their deadlines. So a new write only updates `first_unsorted`, the earliest deadline. The others are sorted when that time has come.
+//! Most writes end long before their deadlines. So a new write only updates `first_unsorted`, the earliest deadline. When that time has come, the deadlines of the open writes are sorted.
 
 use super::order::WriteOrder;
 use super::shared::Shared;

@@ -95,10 +95,14 @@ impl<R: Release> Shared<R> {
                 let kind = CallErrorKind::RequestTooLarge { bytes, bytes_max };
                 Err(Failure::Final(Error::of_call(&target.leader, &kind, false)))
             }
-            (None, _) => {
+            (None, command) => {
+                let length = match (command, &copy) {
+                    (Command::Encoded(bytes), _) => bytes.len(),
+                    (Command::Plain(_), copy) => copy.as_ref().map_or(usize::MAX, |it| it.1),
+                };
                 write.attempts = write.attempts.wrapping_add(1);
                 let owner = Owner::Own(number, write.attempts);
-                let is_queued = self.intake.add([Request { owner, copy }]);
+                let is_queued = self.intake.add([Request { owner, copy, length }]);
                 is_queued.then_some(State::Queued).ok_or_else(|| Failure::Final(Error::stopped()))
             }
             (Some(route), Command::Encoded(bytes)) => host

@@ -1,13 +1,14 @@
-//! Passes the writes of all nodes to the raft of this one, in the order of their arrival. Each gets its own answer.
+//! Passes the queued writes of all nodes to the raft of this one, in their order. Each gets its own answer.
 //!
-//! openraft 0.9 syncs its log once for each entry. While writes wait in its queue, it commits nothing and sends no heartbeat.
-//! So a command that arrives during a sync waits here instead. The next commands leave as soon as raft has *stored* the last ones,
-//! without waiting for their commit. With packing they share an entry. Without it, they leave in portions that take about [`PORTION_TIME`].
+//! openraft 0.9 takes no write while it syncs its log. A command that arrives meanwhile waits here, and not in raft's queue.
+//! The next [portion](super::portions) leaves as soon as raft has *stored* the last one, without waiting for its commit.
+//! With packing, the small commands of a portion share entries.
 
 use super::blocks::BLOCKS;
 use super::local_raft::{LocalRaft, NotWritten, Written};
 use super::order::{Checked, Command};
 use super::packing::{Packing, pack_length};
+use super::portions::Portions;
 use super::queue;
 use super::replies::Replies;
 use super::shared::{Owner, Remote, Request, Shared, catch_panic, may_pin};
@@ -25,15 +26,11 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::sync::{Arc, Weak};
 use std::task::{Poll, ready};
-use std::time::Duration;
 use tokio::task::unconstrained;
 use tokio::time::Instant;
 
 /// How many requests the intake takes from its queue at once.
 const BATCH_WRITES_MAX: usize = 1024;
-
-/// This is well below openraft's default heartbeat interval of 50 ms.
-const PORTION_TIME: Duration = Duration::from_millis(20);
 
 /// Runs the intake of a forwarder. Ends when the forwarder is dropped.
 pub(super) async fn run<R: Release>(
@@ -43,14 +40,14 @@ pub(super) async fn run<R: Release>(
 ) {
     let (forwarder, raft) = (&forwarder, &*raft);
     let (mut running, mut storing) = (FuturesUnordered::new(), FuturesUnordered::new());
-    let (mut waiting, mut count_max, mut portion_max) = (VecDeque::new(), 0, 1);
+    let (mut waiting, mut count_max, mut portions) = (VecDeque::new(), 0, Portions::new());
     let mut portion = Vec::new();
     loop {
         tokio::select! {
             // Send the commands to raft first. Only then ask raft whether it has stored everything.
             biased;
             Some(()) = running.next() => continue,
-            Some(fitting) = storing.next() => portion_max = Option::unwrap_or(fitting, portion_max),
+            Some((entries, time)) = storing.next() => portions.record(entries, time),
             is_open = queue.wait() => {
                 if !is_open {
                     return;
@@ -74,24 +71,25 @@ pub(super) async fn run<R: Release>(
             }
             continue;
         }
-        let count_all = waiting.len();
-        let count =
-            if gathers && packing.is_none() { portion_max.min(count_all) } else { count_all };
+        // The oldest writes are the first to be given up. They must not fill the portion.
+        while waiting.pop_front_if(|it| gathers && !shared.is_wanted(&it.owner)).is_some() {}
+        let (count_all, lengths) = (waiting.len(), waiting.iter().map(|it| it.length));
+        let count = if gathers { portions.count(lengths, packing.is_some()) } else { count_all };
         portion.extend(waiting.drain(..count));
         shared.claim(&mut portion);
         shared.detach_remote(&mut portion);
         let mut commands = Vec::with_capacity(count);
         commands.extend(portion.drain(..).filter_map(|request| match request {
-            Request { owner, copy: Some(copy) } => Some((owner, copy)),
-            Request { owner, copy: None } => shared.copy(owner),
+            Request { owner, copy: Some(copy), .. } => Some((owner, copy)),
+            Request { owner, copy: None, .. } => shared.copy(owner),
         }));
         portion.shrink_to(4 * count);
         waiting.shrink_to(4 * count_all);
-        count_max = 2 * waiting.len();
+        count_max = count_max.min(2 * waiting.len());
         let (entries, mut owners) = shared.pack(packing, commands);
         if gathers {
             let (began, count) = (Instant::now(), entries.len());
-            storing.push(raft.stored().map(move |()| fitting_entries(count, began.elapsed())));
+            storing.push(raft.stored().map(move |()| (count, began.elapsed())));
         }
         if entries.is_empty() {
             continue;
@@ -109,13 +107,6 @@ pub(super) async fn run<R: Release>(
             Poll::Ready(())
         })));
     }
-}
-
-/// Returns how many entries raft stores in [`PORTION_TIME`], if it has needed `time` for `count` entries.
-fn fitting_entries(count: usize, time: Duration) -> Option<usize> {
-    let each = time.checked_div(u32::try_from(count).ok()?)?;
-    let fitting = PORTION_TIME.as_nanos() / each.as_nanos().max(1);
-    Some(usize::try_from(fitting).unwrap_or(usize::MAX).max(1))
 }
 
 /// Yields once, so that other ready tasks can add their writes to the batch.
@@ -271,9 +262,11 @@ impl<R: Release> Owners<R> {
 
 impl<R: Release> Forwarded for Shared<R> {
     fn write(&self, calls: &mut dyn Iterator<Item = Call>, open: &OpenWrite) {
-        let owners =
-            calls.map(|call| Owner::Remote(Remote { call: Some(call), _open: open.clone() }));
-        self.intake.add(owners.map(|owner| Request { owner, copy: None }));
+        self.intake.add(calls.map(|call| {
+            let length = call.request.len();
+            let owner = Owner::Remote(Remote { call: Some(call), _open: open.clone() });
+            Request { owner, copy: None, length }
+        }));
     }
 
     fn read(&self) -> BoxFuture<'_, Bytes> {

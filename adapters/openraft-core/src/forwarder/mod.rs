@@ -13,6 +13,7 @@ mod intake;
 pub(crate) mod local_raft;
 mod order;
 mod packing;
+mod portions;
 mod queue;
 mod replies;
 mod restart;

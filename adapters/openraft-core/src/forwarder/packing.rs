@@ -3,10 +3,10 @@
 use std::fmt;
 
 /// The maximum total size of the commands that share one entry.
-const PACK_BYTES_MAX: usize = 32 << 10;
+pub(super) const PACK_BYTES_MAX: usize = 32 << 10;
 
 /// A command above this size is not packed, because packing would copy and check it a second time.
-const PACKED_BYTES_MAX: usize = PACK_BYTES_MAX / 8;
+pub(super) const PACKED_BYTES_MAX: usize = PACK_BYTES_MAX / 8;
 
 /// How commands of type `C` share one entry, and how their responses of type `T` are told apart.
 ///

@@ -1,7 +1,7 @@
 //! Queues the writes that wait to be passed to the local raft.
 //!
 //! Adding or taking a whole batch needs only one lock. A channel would need several atomic operations for each write.
-//! The queue has no limit, because its receiver empties it without waiting for raft.
+//! The queue has no limit, because its receiver takes all writes at once, and drops those whose callers have gone.
 
 use crate::mutex::lock;
 use std::collections::VecDeque;

@@ -57,6 +57,8 @@ pub(super) struct Shared<R: Release> {
 pub(super) struct Request<R: Release> {
     pub(super) owner: Owner,
     pub(super) copy: Option<Checked<R>>,
+    /// The length of the encoded command.
+    pub(super) length: usize,
 }
 
 pub(super) enum Owner {

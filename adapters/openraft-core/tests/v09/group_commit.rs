@@ -99,12 +99,14 @@ async fn writers_that_do_not_move_in_step_share_their_syncs() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_burst_without_packing_commits_while_the_leader_still_syncs_its_rest() {
-    for at in [0, 1] {
+async fn a_burst_commits_while_the_leader_still_syncs_its_rest() {
+    // These commands are too large for a pack.
+    let value = "v".repeat(5000);
+    for (at, is_packed) in [(0, false), (1, false), (0, true), (1, true)] {
         let links = distant(2 * MS);
-        let (nodes, began) = (three(&links, 10 * MS, false).await, Instant::now());
+        let (nodes, began) = (three(&links, 10 * MS, is_packed).await, Instant::now());
         let write = async |_| {
-            nodes[at].forwarder.write(put("key", "value")).await.unwrap();
+            nodes[at].forwarder.write(put("key", &value)).await.unwrap();
             began.elapsed()
         };
         let mut ends = vec![Duration::ZERO];
