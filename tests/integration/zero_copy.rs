@@ -1,15 +1,18 @@
 //! Tests that payloads are not copied, by comparing their addresses.
 
 use crate::support::connection::Connection;
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use raft_proto::eraftpb;
 use raftwire::MemberId;
 use raftwire::buf::{Need, Pool, PoolConfig, ReceiveBuffer, SHARE_BYTES_MIN, WriteQueue};
-use raftwire::codec::{CodecConfig, FrameKind, message, msgappv2};
+use raftwire::codec::framed::{MessageStream, MsgAppV2};
+use raftwire::codec::{CodecConfig, Frame, FrameKind, message, msgappv2};
 use raftwire::fuzzing::Stream;
 use raftwire::raftpb::{Entry, Message, MessageType, RaftMessage, Snapshot, SnapshotMetadata};
+use std::fmt::Debug;
 use std::io::IoSlice;
 use std::time::Instant;
+use tokio_util::codec::{Decoder, Encoder};
 
 fn app(index: u64, payloads: &[Bytes]) -> Message {
     let entry = |(position, data): (usize, &Bytes)| Entry {
@@ -87,16 +90,12 @@ fn decoded_entries_are_slices_of_the_block() {
 
 #[test]
 fn a_large_payload_stays_where_framed_has_read_it() {
-    use raftwire::codec::framed::{MessageStream, MsgAppV2};
-    use tokio_util::codec::{Decoder, Encoder};
-
     fn check<C>(mut codec: C)
     where
-        C: Encoder<Message, Error: std::fmt::Debug>,
-        C: Decoder<Item = raftwire::codec::Frame<Message>, Error: std::fmt::Debug>,
+        C: Encoder<Message, Error: Debug>,
+        C: Decoder<Item = Frame<Message>, Error: Debug>,
     {
-        let (mut wire, mut buffer) =
-            (bytes::BytesMut::new(), bytes::BytesMut::with_capacity(8 << 10));
+        let (mut wire, mut buffer) = (BytesMut::new(), BytesMut::with_capacity(8 << 10));
         (10..20).for_each(|at| codec.encode(app(at, &[payload(1 << 20)]), &mut wire).unwrap());
         while !wire.is_empty() {
             // This is what a read of `Framed` does.

@@ -51,9 +51,9 @@ pub(super) struct Delivery<'a, M: TransportMessage> {
     is_answers: bool,
     /// The time of the last poll. It is `None` for streams without proposals, and in etcd's dialects.
     polled: Option<Instant>,
-    /// The stream was not polled for a whole timeout, so the process was frozen. The clients of its proposals have long given up.
+    /// The stream was not polled for a whole timeout, so the process was frozen or its runtime blocked.
     ///
-    /// The stream ends after this poll. Until then it delivers no proposals, but still votes, which may depose this leader.
+    /// It ends after this poll, and drops its proposals and other bulk messages. It still delivers votes, which may depose this leader.
     is_stale: bool,
     /// Bytes that were read together with the response head, and still have to be decoded.
     early: Bytes,
