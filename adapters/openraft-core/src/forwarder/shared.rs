@@ -14,7 +14,7 @@ use crate::host::groups::OpenWrite;
 use crate::mutex::lock;
 use crate::wire::forwarded::Answer;
 use crate::wire::id::member;
-use crate::wire::release::Release;
+use crate::wire::release::{AppTypes, Release};
 use bytes::{Bytes, BytesMut};
 use raftwire::MemberId;
 use raftwire::transport::{Call, CallError, CallErrorKind};
@@ -52,6 +52,9 @@ pub(super) struct Shared<R: Release> {
     /// Whether `packing` has `lengths`. If this is false, a write does not need to lock `packing`.
     pub(super) counts_responses: AtomicBool,
 }
+
+/// The form in which a write keeps its command for further attempts, and a copy for the local raft.
+type Prepared<R> = (Command<<R as AppTypes>::Command>, Option<Checked<R>>);
 
 /// A write in the queue of the intake.
 pub(super) struct Request<R: Release> {
@@ -100,12 +103,8 @@ impl<R: Release> Shared<R> {
         Ok(self.keep(self.local.codec.commands.for_leader(command)?))
     }
 
-    /// Returns the form in which a write keeps its command for further attempts. With `is_own`, also returns a copy for the local raft.
-    pub(super) fn prepare(
-        &self,
-        command: R::Command,
-        is_own: bool,
-    ) -> Result<(Command<R::Command>, Option<Checked<R>>), Error> {
+    /// Checks the command of a new write. The result has a copy only with `is_own`.
+    pub(super) fn prepare(&self, command: R::Command, is_own: bool) -> Result<Prepared<R>, Error> {
         let (coder, bytes_max) = (&self.local.codec.commands, self.local.host.call_bytes_max);
         let Some((copy, bytes)) = is_own.then(|| coder.for_own_raft(&command, bytes_max)).flatten()
         else {
