@@ -97,15 +97,18 @@ fn a_large_payload_stays_where_framed_has_read_it() {
     {
         let (mut wire, mut buffer) = (BytesMut::new(), BytesMut::with_capacity(8 << 10));
         (10..20).for_each(|at| codec.encode(app(at, &[payload(1 << 20)]), &mut wire).unwrap());
+        // The bytes that follow a payload may arrive in a read of their own.
+        let mut last_reads = [(buffer.as_ptr(), 0); 2];
         while !wire.is_empty() {
             // This is what a read of `Framed` does.
             buffer.reserve(1);
             let len = wire.len().min(buffer.capacity() - buffer.len()).min(64 << 10);
             buffer.put((&mut wire).take(len));
-            let read = (buffer.as_ptr(), buffer.len());
+            last_reads = [last_reads[1], (buffer.as_ptr(), buffer.len())];
             while let Some(frame) = codec.decode(&mut buffer).unwrap() {
                 let data = frame.message.entries[0].data.as_ref().unwrap();
-                assert!(offset_in(read, data).is_some(), "the payload was copied");
+                let is_in_place = last_reads.iter().any(|read| offset_in(*read, data).is_some());
+                assert!(is_in_place, "the payload was copied");
                 if frame.message.index == 19 {
                     return;
                 }
