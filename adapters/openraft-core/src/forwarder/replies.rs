@@ -1,7 +1,7 @@
 //! Passes raft's results to the callers of their writes. The results that are ready together share their locks.
 
 use super::local_raft::{NotWritten, Written};
-use super::shared::{Owner, Shared, catch_panic};
+use super::shared::{Collected, Owner, Shared, catch_panic};
 use crate::format::{CommandEncoder, SPARES};
 use crate::mutex::lock;
 use crate::wire::forwarded::Answer;
@@ -12,18 +12,6 @@ use std::sync::{Arc, MutexGuard};
 
 /// The list of own results shrinks to this capacity.
 const KEPT_RESULTS_MAX: usize = 1024;
-
-/// The results that are not passed on yet. The forwarder keeps these lists, which saves allocations.
-pub(super) struct Collected<R: Release> {
-    own: Vec<(u64, Written<R>)>,
-    remote: Answers,
-}
-
-impl<R: Release> Default for Collected<R> {
-    fn default() -> Self {
-        Self { own: Vec::new(), remote: Answers::default() }
-    }
-}
 
 /// Collects results, and passes them on when it is dropped. Only the intake makes one, and only one at a time.
 pub(super) struct Replies<'a, R: Release> {

@@ -1,10 +1,9 @@
 //! The state that all clones and tasks of a forwarder share.
 
-use super::local_raft::LocalRaft;
+use super::local_raft::{LocalRaft, Written};
 use super::order::{Checked, Command, WriteOrder};
 use super::packing::Packing;
 use super::queue;
-use super::replies::Collected;
 use super::restart::RestartGuard;
 use crate::error::{Error, ErrorKind};
 use crate::format::{BoxError, Coder};
@@ -17,6 +16,7 @@ use crate::wire::id::member;
 use crate::wire::release::{AppTypes, Release};
 use bytes::{Bytes, BytesMut};
 use raftwire::MemberId;
+use raftwire::transport::internal::Answers;
 use raftwire::transport::{Call, CallError, CallErrorKind};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -79,6 +79,18 @@ pub(super) struct Remote {
 impl Drop for Remote {
     fn drop(&mut self) {
         self.call.take().inspect(|call| call.answer(Err("its forwarder has stopped".to_owned())));
+    }
+}
+
+/// The results that are not passed on yet. The forwarder keeps these lists, which saves allocations.
+pub(super) struct Collected<R: Release> {
+    pub(super) own: Vec<(u64, Written<R>)>,
+    pub(super) remote: Answers,
+}
+
+impl<R: Release> Default for Collected<R> {
+    fn default() -> Self {
+        Self { own: Vec::new(), remote: Answers::default() }
     }
 }
 
