@@ -147,7 +147,7 @@ impl<R: Release> Shared<R> {
             let attempt = order.writes.get(&number).and_then(|it| it.attempt.as_ref());
             if let Some((_, began)) = attempt.filter(|_| result.is_ok()) {
                 // One slow command or large response says little about the time that a refusal takes.
-                order.latency = (now - *began).min(order.latency + order.latency + GRACE_MIN);
+                order.latency = (now - *began).min(2 * order.latency + GRACE_MIN);
             }
             self.end(order, number, |target| {
                 let answer = result.map_err(|it| self.call_failure(target, it))?;

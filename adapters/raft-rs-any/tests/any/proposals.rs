@@ -74,6 +74,13 @@ impl Cluster {
     }
 }
 
+/// Sends a proposal with one byte from node 2 to node 1.
+fn forward(follower: &Host, value: u8) {
+    let mut proposal = message(MsgPropose, 2, 1);
+    proposal.entries[0].data = vec![value].into();
+    follower.network.send([proposal]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn writes_that_clients_repeat_while_the_leader_is_dead_are_applied_once() {
     for period_ms in [1000, 500] {
@@ -126,11 +133,7 @@ async fn a_leader_that_was_frozen_for_the_read_timeout_drops_the_proposals_in_it
     for (frozen_s, expected) in [(2, &b"nov"[..]), (6, b"nv")] {
         let links = Links::new(100, Duration::from_millis(50));
         let [leader, follower] = [1, 2].map(|id| Host::linked(&links, id, 2));
-        let propose = |value| {
-            let mut proposal = message(MsgPropose, 2, 1);
-            proposal.entries[0].data = vec![value].into();
-            follower.network.send([proposal]);
-        };
+        let propose = |value| forward(&follower, value);
         sleep(Duration::from_secs(1)).await;
         propose(b'o');
         follower.network.send([message(MsgRequestVote, 2, 1)]);
@@ -208,11 +211,7 @@ async fn proposals_of_any_sizes_keep_their_order_on_a_slow_link() {
 async fn proposals_that_wait_to_be_posted_move_to_a_new_stream_in_their_order() {
     let links = Links::new(100, Duration::from_millis(50));
     let [leader, follower] = [1, 2].map(|id| Host::linked(&links, id, 0));
-    let propose = |value| {
-        let mut proposal = message(MsgPropose, 2, 1);
-        proposal.entries[0].data = vec![value].into();
-        follower.network.send([proposal]);
-    };
+    let propose = |value| forward(&follower, value);
     follower.network.set_peer(1, Links::address(1)).unwrap();
     (0..40).for_each(propose);
     leader.network.set_peer(2, Links::address(2)).unwrap();
