@@ -159,7 +159,7 @@ impl<M> Callee<'_, M> {
                     let found = self.context.call_handlers.find(&name);
                     self.handler = found.map(|handler| (name.clone(), handler));
                 }
-                // For an ordered call that is accepted, `open` checks the id.
+                // `OpenCalls::open` rejects a duplicate id itself, so an accepted ordered call needs no check here.
                 let is_ordered = matches!(self.handler, Some((_, CallHandler::Ordered(_))));
                 if self.running.contains_key(&id)
                     || (!(is_ordered && body.is_some()) && self.ordered.contains(id))

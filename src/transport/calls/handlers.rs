@@ -32,7 +32,7 @@ pub struct Call {
     pub group: GroupId,
     /// The request. It has memory of its own, so the handler may keep it.
     pub request: Bytes,
-    /// Only an ordered call has it.
+    /// Where the answer goes. This is `None` unless the call is ordered.
     pub(crate) reply: Option<Reply>,
 }
 

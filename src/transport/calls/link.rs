@@ -32,7 +32,7 @@ const QUEUED_MAX: usize = 256;
 /// The ids of ordered calls have this bit.
 const ORDERED: u64 = 1 << 63;
 
-/// The id of a call, and its answer. There is none if the callee has confirmed a cancellation.
+/// A call's id and its answer. The answer is `None` if the callee has confirmed a cancellation.
 pub(crate) type Ending = (u64, Option<(Status, Bytes)>);
 
 pub(crate) struct CallLink {
@@ -42,7 +42,7 @@ pub(crate) struct CallLink {
     dialing: Semaphore,
     /// Why and when the connection ended.
     ended: OnceLock<(CallErrorKind, Instant)>,
-    /// The link retires once the callee has been silent for this long.
+    /// If the callee is silent for this long, new calls use another connection.
     silence_max: Duration,
     state: Mutex<LinkState>,
 }
@@ -58,7 +58,7 @@ struct LinkState {
     has_offered_spare_lanes: bool,
     /// Wakes the task, if it has found nothing to write.
     writer: Option<Waker>,
-    /// When the link retires, unless more bytes come from the callee. `None` until the connection is open.
+    /// The time at which `silence_max` runs out. `None` until the connection is open.
     retires: Option<Instant>,
     /// New calls take another connection.
     is_retired: bool,
@@ -79,7 +79,7 @@ enum Caller {
     Gone,
 }
 
-/// The answers that [`CallLink::receive`] has not passed on yet. Keeping this list saves an allocation.
+/// A buffer that [`CallLink::receive`] reuses for answers, to avoid an allocation.
 #[derive(Default)]
 pub(crate) struct Answered(Vec<(Caller, Status, Bytes)>);
 
@@ -143,7 +143,7 @@ impl CallLink {
 
     /// Begins an ordered call, and returns its id. Its sink gets exactly one result, unless this fails or the call is withdrawn.
     ///
-    /// If `now` is given, this also fails if the link has retired by then.
+    /// If `now` is given, this method also fails if the callee has been silent for too long.
     pub(crate) fn begin(
         &self,
         caller: &OrderedCaller,
@@ -282,7 +282,7 @@ impl CallLink {
         lock(&self.state).offer_spare_lanes();
     }
 
-    /// Ends the calls that the callee has answered. Stops at the first ending that belongs to no call, and returns false.
+    /// Passes the callee's answers to their callers. Stops and returns false at an answer with an unexpected id.
     pub(crate) fn receive(&self, endings: &mut Vec<Ending>, answered: &mut Answered) -> bool {
         let (mut state, mut freed) = (lock(&self.state), FreedRoom::default());
         let are_valid = endings.drain(..).all(|it| state.end_call(it, &mut freed, answered));
@@ -345,7 +345,7 @@ impl LinkState {
         self.is_retired
     }
 
-    /// Returns false if no call expects this ending.
+    /// Removes an answered or canceled call. Returns false if no open call expects this frame.
     fn end_call(
         &mut self,
         (id, answer): Ending,

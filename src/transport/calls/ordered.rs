@@ -9,21 +9,21 @@ use bytes::Bytes;
 use std::fmt;
 use std::sync::{Arc, Weak};
 
-/// The token and the result of an ordered call. An error comes with whether the handler may have run.
+/// An ordered call's token and result. The flag in an error is true if the handler may have run.
 pub type CallResult = (u64, Result<Bytes, (CallErrorKind, bool)>);
 
 /// Makes ordered calls with one name. See [`Transport::begin_ordered_call`](crate::transport::Transport::begin_ordered_call).
 pub struct OrderedCaller {
     pub(crate) name: Arc<str>,
     pub(crate) sink: Sink,
-    /// The receiver and the link of the last call. The next call usually has the same.
+    /// Caches the connection to the last peer and group, so that the next call needs no look-up.
     pub(crate) last: Option<((MemberId, GroupId), Weak<CallLink>)>,
 }
 
 pub(crate) type Sink = Arc<dyn Fn(&mut dyn Iterator<Item = CallResult>) + Send + Sync>;
 
 impl OrderedCaller {
-    /// `sink` gets the results in the task of the connection, many at a time. It must consume all of them.
+    /// The connection's task calls `sink` with a batch of results. `sink` must consume the whole batch.
     pub fn new(
         name: &str,
         sink: impl Fn(&mut dyn Iterator<Item = CallResult>) + Send + Sync + 'static,
@@ -38,14 +38,14 @@ impl fmt::Debug for OrderedCaller {
     }
 }
 
-/// Who waits for the result of an ordered call.
+/// Identifies the caller that waits for an ordered call's result.
 pub(crate) struct Ordered {
     pub(crate) group: GroupId,
     pub(crate) sink: Sink,
     pub(crate) token: u64,
 }
 
-/// Passes results to their sinks. Consecutive results for one sink take one call of it.
+/// Passes results to their sinks. Consecutive results for the same sink form one batch.
 pub(crate) fn deliver(
     results: impl IntoIterator<Item = (Ordered, Result<Bytes, (CallErrorKind, bool)>)>,
 ) {

@@ -20,7 +20,7 @@ use tokio::sync::OwnedSemaphorePermit;
 /// How many bytes of short answers may bypass the outbox. The other half of a batch is left for the outbox.
 const FRAMES_BYTES_MAX: usize = BATCH_BYTES / 2;
 
-/// [`Answers`] passes its answers on when they have this many bytes.
+/// [`Answers`] sends its buffered answers once they reach this size.
 const COLLECTED_BYTES_MAX: usize = 4 << 10;
 
 /// The callee's end of the ordered calls of one connection. Dropping it cancels them.
@@ -35,7 +35,7 @@ pub(crate) struct Replies {
     frames_bytes_max: usize,
     /// One backlog for each class of lengths, so that no answer waits for much longer answers.
     backlogs: [Arc<Backlog>; CLASSES],
-    /// How often calls were canceled. While this number stays the same, a call is open until it is answered.
+    /// Counts cancellations. If the count is unchanged, [`Call::is_open`] does not need the lock.
     cancellations: AtomicU64,
     state: Mutex<RepliesState>,
 }
@@ -45,12 +45,12 @@ struct RepliesState {
     /// The calls that are neither answered nor canceled, with their room.
     open: FxHashMap<u64, Option<OwnedSemaphorePermit>>,
     ready: Vec<Ready>,
-    /// The whole frames of short answers.
+    /// Short answers that are already encoded as frames.
     frames: Vec<u8>,
     waker: Option<Waker>,
 }
 
-/// The place for the answer to an ordered call.
+/// Identifies the connection and the ordered call that an answer belongs to.
 #[derive(Clone, Debug)]
 pub(crate) struct Reply {
     replies: Arc<Replies>,
@@ -60,7 +60,7 @@ pub(crate) struct Reply {
 }
 
 impl OpenCalls {
-    /// Without `has_frames`, all answers come from [`take_ready`](Self::take_ready).
+    /// If `has_frames` is false, no answer is encoded here, and all come from [`take_ready`](Self::take_ready).
     pub(crate) fn new(bytes_max: usize, has_frames: bool) -> Self {
         let frames_bytes_max = if has_frames { FRAMES_BYTES_MAX } else { 0 };
         let (backlogs, cancellations, state) = Default::default();
@@ -143,7 +143,7 @@ impl fmt::Debug for Replies {
     }
 }
 
-/// Collects short answers to ordered calls, so that many of them need only one lock.
+/// Buffers short answers to ordered calls, and sends them as a batch under one lock.
 #[derive(Debug, Default)]
 pub struct Answers {
     replies: Option<Arc<Replies>>,
@@ -153,10 +153,10 @@ pub struct Answers {
 }
 
 impl Answers {
-    /// A longer answer must take [`Call::answer`].
+    /// The size limit for one answer. Use [`Call::answer`] for a longer one.
     pub const BYTES_MAX: usize = 2 << 10;
 
-    /// Adds the answer that `write` appends. It is sent by [`send`](Self::send) at the latest.
+    /// Buffers the answer that `write` encodes. Call [`send`](Self::send) after the last answer.
     pub fn add(&mut self, call: Call, write: impl FnOnce(&mut Vec<u8>)) {
         let Some(Reply { replies, id, .. }) = call.reply else { return };
         let is_same = self.replies.as_ref().is_some_and(|it| Arc::ptr_eq(it, &replies));
@@ -187,7 +187,7 @@ impl Answers {
             }
         }
         self.bodies.clear();
-        // Free the room before the answers can leave. The caller may use it again as soon as it has them.
+        // Release the window first. The caller sends new requests as soon as it receives these answers.
         drop(freed);
         wake_callee(state);
     }

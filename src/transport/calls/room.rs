@@ -47,9 +47,9 @@ impl Windows {
     }
 }
 
-/// Frees the room of many calls at once, because each release locks its window.
+/// Merges the permits of finished calls, because releasing a permit takes a lock.
 ///
-/// It frees the room when it is dropped, or when it gets room of another window.
+/// The permits are released on drop, or when a permit of another semaphore is added.
 #[derive(Default)]
 pub(crate) struct FreedRoom(Option<OwnedSemaphorePermit>);
 

@@ -62,7 +62,7 @@ pub enum ConnectionError {
     Io(io::Error),
     /// The peer sent nothing for this long.
     ReadTimeout(Duration),
-    /// This process has not read the stream for this long. Its unread proposals and own messages are dropped, because they may be too old.
+    /// This process did not read the stream for this long. The transport drops unread proposals and messages from `send_own`, because they may be too old.
     Stale(Duration),
     /// The peer sent less than 64 KiB of an HTTP body in this time.
     SlowBody(Duration),

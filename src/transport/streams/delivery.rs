@@ -51,9 +51,9 @@ pub(super) struct Delivery<'a, M: TransportMessage> {
     is_answers: bool,
     /// The time of the last poll. It is `None` for streams without proposals, and in etcd's dialects.
     polled: Option<Instant>,
-    /// The stream was not polled for a whole timeout, so the process was frozen or its runtime blocked.
+    /// Whether the last poll was more than a read timeout ago, for example because the process was frozen.
     ///
-    /// It ends after this poll, and drops its proposals and other bulk messages. It still delivers votes, which may depose this leader.
+    /// The stream then drops proposals and other bulk messages, and ends after this poll. Votes are still delivered, so that an old leader steps down.
     is_stale: bool,
     /// Bytes that were read together with the response head, and still have to be decoded.
     early: Bytes,

@@ -160,7 +160,8 @@ impl<R: Release> Target<R> {
     }
 
     fn lost(&self, what: &str) -> RpcFailure<R::Id> {
-        // This forces a probe before the next large append. Otherwise that append could outlive its call in the queue, and be sent twice.
+        // Send an empty append before the next large one. A large append could stay queued after its call has failed,
+        // and openraft would then send the same entries again.
         self.is_matched.store(false, Relaxed);
         let host = &self.local.host;
         let fault = host.directory.fault(self.member);

@@ -23,7 +23,7 @@ const WINDOW_BYTES_MAX: usize = 8 << 20;
 /// the node has accepted another one.
 const UNCONFIRMED_BYTES_MAX: usize = 2 * REQUEST_BYTES;
 
-/// The limit for a node that has not accepted its last request, or to which messages were lost since. A new node always rejects the first probe.
+/// The limit after a rejected request or a lost message. A new node always rejects the first probe.
 const UNMATCHED_BYTES_MAX: usize = 64 << 10;
 
 pub(crate) struct AppendWindow<R: Release> {
@@ -95,7 +95,7 @@ impl<R: Release> AppendWindow<R> {
         // A connection may have ended while the call was idle. No request was lost then, so a new call begins.
         if self.is_empty() && !self.call.is_quiet() {
             self.call = target.local.calls.open(target.member, Kind::Appends);
-            // The node may be down, so probe it before a large append.
+            // The node may be down, so send an empty append before a large one.
             self.is_confirmed = false;
             target.is_matched.store(false, Relaxed);
         }

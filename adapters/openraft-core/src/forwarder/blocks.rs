@@ -1,7 +1,8 @@
-//! Moves small commands of other nodes into memory that the application may keep.
+//! Copies small forwarded commands out of the connection's buffer.
 //!
-//! A command that keeps its bytes also keeps their whole block alive. An allocation for each command avoids that, but
-//! takes about a sixth of a leader's time. So commands share blocks, as long as all those blocks stay within a limit.
+//! If the application keeps one command, the whole block that holds the command stays allocated.
+//! One allocation per command avoids that, but takes about a sixth of a leader's CPU time.
+//! So commands share blocks until the total size of all blocks reaches a limit.
 
 use bytes::Bytes;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -17,7 +18,7 @@ pub(super) struct Blocks {
     bytes_max: usize,
 }
 
-/// A block counts until its last slice is dropped.
+/// A block's size counts against the limit until its last slice is dropped.
 struct Block(Vec<u8>, &'static Blocks);
 
 impl Blocks {

@@ -1,6 +1,7 @@
 //! Ends each write at its own deadline. One timer serves all writes of a node.
 //!
-//! Most writes end long before their deadlines. So a new write only updates `first_unsorted`, the earliest deadline. When that time has come, the deadlines of the open writes are sorted.
+//! Most writes end long before their deadlines. So a new write only updates the earliest deadline.
+//! This module sorts the deadlines of the unfinished writes only when that earliest deadline passes.
 
 use super::order::WriteOrder;
 use super::shared::Shared;
@@ -12,7 +13,7 @@ use std::sync::{Arc, Weak};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-/// The writes that were open at the last sorting.
+/// The writes that were unfinished at the last update, sorted by deadline.
 #[derive(Default)]
 struct Sorted {
     /// The deadline and the number of each write.
@@ -21,7 +22,7 @@ struct Sorted {
 }
 
 impl Sorted {
-    /// Adds the new writes. Looks up their numbers, unless a pass over all open writes is quicker.
+    /// Adds the writes that began since the last update. Rebuilds the heap instead if that is faster.
     fn update<R: Release>(&mut self, order: &WriteOrder<R>) {
         let new =
             std::mem::replace(&mut self.last_number, order.last_number) + 1..=order.last_number;
@@ -34,7 +35,7 @@ impl Sorted {
     }
 }
 
-/// Fails all writes when it is dropped. If the host's runtime has ended, nothing else would end them.
+/// A guard that fails all writes on drop. Without it, writes would hang after the host's runtime shuts down.
 struct StopOnDrop<R: Release>(Weak<Shared<R>>);
 
 impl<R: Release> Drop for StopOnDrop<R> {
@@ -60,7 +61,7 @@ pub(super) fn run<R: Release>(
 }
 
 impl<R: Release> Shared<R> {
-    /// Gives up the writes whose deadlines have passed. Returns when to look again.
+    /// Fails the writes whose deadlines have passed. Returns the time of the next check.
     fn expire(&self, sorted: &mut Sorted) -> Option<Instant> {
         let (order, now) = (&mut *lock(&self.order), Instant::now());
         if order.first_unsorted.take_if(|deadline| *deadline <= now).is_some() {

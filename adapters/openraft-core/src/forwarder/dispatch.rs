@@ -170,10 +170,10 @@ impl<R: Release> Shared<R> {
     pub(super) fn written_alone(&self, number: u64, written: Written<R>) {
         let order = &mut *lock(&self.order);
         let Some(write) = order.writes.get_mut(&number) else { return };
-        // The caller is running, and needs no wake-up.
+        // The write's own task calls this method, so do not wake that task.
         write.waker = None;
         match (written, &mut write.state) {
-            // The caller has polled only after the deadline. The result is still valid.
+            // The write succeeded, but its future was polled only after the deadline. Report the success.
             (Ok((log_id, response)), State::Ended(outcome)) => {
                 *outcome = Outcome::Written(log_id, response);
             }
@@ -233,11 +233,11 @@ impl<R: Release> Shared<R> {
         order.writes.entry(number).and_modify(|write| write.waker = None);
         self.give_up(&mut order, number);
         let write = order.remove(number);
-        // Dropping the command runs the application's code.
+        // Release the lock first, because dropping the command runs the application's code.
         drop((order, write));
     }
 
-    /// Ends a write without a result, unless it has ended. Afterwards it is not sent, and a late result is ignored.
+    /// Fails an unfinished write. The write is not sent afterwards, and a late result is ignored.
     pub(super) fn give_up(&self, order: &mut WriteOrder<R>, number: u64) {
         let Some(write) = order.writes.get_mut(&number) else { return };
         let is_withdrawn = self.withdraw(&order.caller, number, write, true);
@@ -263,11 +263,11 @@ impl<R: Release> Shared<R> {
         order.set(number, State::Ended(outcome));
     }
 
-    /// Fails all writes, and all later ones.
+    /// Fails all unfinished writes, and makes new writes fail at once.
     pub(super) fn stop(&self) {
         let order = &mut *lock(&self.order);
         order.has_stopped = true;
-        // Give up the newest write first, as in `withdraw_unsent`.
+        // Start with the newest write. Otherwise it could be sent after an older write was withdrawn.
         order.numbers(|_| true).into_iter().rev().for_each(|number| self.give_up(order, number));
     }
 

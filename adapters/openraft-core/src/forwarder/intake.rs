@@ -71,7 +71,7 @@ pub(super) async fn run<R: Release>(
             }
             continue;
         }
-        // The oldest writes are the first to be given up. They must not fill the portion.
+        // Skip canceled writes at the front of the queue, so that they do not delay the others.
         while waiting.pop_front_if(|it| gathers && !shared.is_wanted(&it.owner)).is_some() {}
         let (count_all, lengths) = (waiting.len(), waiting.iter().map(|it| it.length));
         let count = if gathers { portions.count(lengths, packing.is_some()) } else { count_all };
@@ -144,7 +144,7 @@ impl<R: Release> Shared<R> {
         });
     }
 
-    /// Takes the small commands of other nodes out of their connection's memory, if the format may keep their bytes.
+    /// Copies small forwarded commands out of the connection's buffer, if decoded values may refer to that buffer.
     fn detach_remote(&self, requests: &mut [Request<R>]) {
         let commands = requests.iter_mut().filter_map(|request| match &mut request.owner {
             Owner::Remote(Remote { call: Some(call), .. }) => Some(&mut call.request),

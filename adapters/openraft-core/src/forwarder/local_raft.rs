@@ -14,7 +14,7 @@ pub(crate) trait LocalRaft<R: Release>: Send + Sync {
 
     fn write(&self, command: R::Command) -> BoxFuture<'_, Written<R>>;
 
-    /// Writes each command as an entry. The stream has a result for each command, in their order. It never ends.
+    /// Writes each command as an entry. The stream yields one result per command, in order, and then errors without end.
     fn write_all(&self, commands: Vec<R::Command>) -> BoxStream<'_, Written<R>>;
 
     /// Waits until the raft has stored or refused all earlier writes, or has stopped. Only called if it [syncs each entry](Release::SYNCS_EACH_ENTRY).

@@ -190,7 +190,7 @@ impl<R: Release> Forwarder<R> {
                 shared.written_alone(number, written);
             }
             if std::mem::take(&mut is_first_poll) {
-                // The write already has this waker, and its end wakes it.
+                // `join` has already stored this task's waker, so skip the lock.
                 return Poll::Pending;
             }
             lock(&shared.order).poll(number, cx)

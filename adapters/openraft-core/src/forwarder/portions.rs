@@ -1,4 +1,4 @@
-//! Decides how many writes openraft 0.9 gets at once.
+//! Limits how many writes openraft 0.9 gets at once. Such a batch is called a *portion*.
 //!
 //! That release syncs its log once for each entry. Until its queue is empty, it commits nothing and sends no heartbeat.
 
@@ -8,7 +8,7 @@ use std::time::Duration;
 /// How long raft should need for a portion. This is well below openraft's default heartbeat interval of 50 ms.
 const PORTION_TIME: Duration = Duration::from_millis(20);
 
-/// Learns from the time that earlier portions took.
+/// Derives the size of the next portion from the time that raft needed for earlier portions.
 pub(super) struct Portions {
     entries_max: usize,
 }
@@ -29,7 +29,7 @@ impl Portions {
         fitting.count()
     }
 
-    /// Records that raft has needed `time` for `entries`. The limit at most doubles, because raft may have refused them.
+    /// Records that raft has needed `time` for `entries`. The limit at most doubles, because refused entries make the disk look fast.
     pub(super) fn record(&mut self, entries: usize, time: Duration) {
         if entries > 0 {
             let fitting = PORTION_TIME.as_nanos() * entries as u128 / time.as_nanos().max(1);

@@ -1,4 +1,4 @@
-//! Passes raft's results to the callers of their writes. The results that are ready together share their locks.
+//! Passes raft's results to the callers of their writes. Results that are ready together are delivered as one batch.
 
 use super::local_raft::{NotWritten, Written};
 use super::shared::{Collected, Owner, Shared, catch_panic};
@@ -10,10 +10,10 @@ use prost::Message;
 use raftwire::transport::internal::Answers;
 use std::sync::{Arc, MutexGuard};
 
-/// The list of own results shrinks to this capacity.
+/// After each batch, the list of results for local writes shrinks to this capacity.
 const KEPT_RESULTS_MAX: usize = 1024;
 
-/// Collects results, and passes them on when it is dropped. Only the intake makes one, and only one at a time.
+/// Buffers results, and delivers them on drop. It holds a lock, so do not create a second one meanwhile.
 pub(super) struct Replies<'a, R: Release> {
     shared: &'a Arc<Shared<R>>,
     collected: MutexGuard<'a, Collected<R>>,

@@ -53,7 +53,7 @@ pub(super) struct Shared<R: Release> {
     pub(super) counts_responses: AtomicBool,
 }
 
-/// The form in which a write keeps its command for further attempts, and a copy for the local raft.
+/// The command that a write keeps for retries, and an optional copy for the local raft.
 type Prepared<R> = (Command<<R as AppTypes>::Command>, Option<Checked<R>>);
 
 /// A write in the queue of the intake.
@@ -82,7 +82,7 @@ impl Drop for Remote {
     }
 }
 
-/// The results that are not passed on yet. The forwarder keeps these lists, which saves allocations.
+/// Buffers for undelivered results. The forwarder reuses them to avoid allocations.
 pub(super) struct Collected<R: Release> {
     pub(super) own: Vec<(u64, Written<R>)>,
     pub(super) remote: Answers,
@@ -115,7 +115,7 @@ impl<R: Release> Shared<R> {
         Ok(self.keep(self.local.codec.commands.for_leader(command)?))
     }
 
-    /// Checks the command of a new write. The result has a copy only with `is_own`.
+    /// Checks the command of a new write. If `is_own` is true, this also makes a copy for the local raft.
     pub(super) fn prepare(&self, command: R::Command, is_own: bool) -> Result<Prepared<R>, Error> {
         let (coder, bytes_max) = (&self.local.codec.commands, self.local.host.call_bytes_max);
         let Some((copy, bytes)) = is_own.then(|| coder.for_own_raft(&command, bytes_max)).flatten()
@@ -130,7 +130,7 @@ impl<R: Release> Shared<R> {
         Ok((kept, Some((copy, length))))
     }
 
-    /// Copies an encoded command out of its spare buffer, which a slow write would otherwise block.
+    /// Copies an encoded command out of its pooled buffer. Otherwise a slow write would keep that buffer in use.
     fn keep(&self, bytes: Bytes) -> Bytes {
         if self.local.codec.commands.write.is_none() {
             return bytes;
@@ -218,7 +218,7 @@ impl<R: Release> Shared<R> {
     }
 }
 
-/// Whether a decoded value may keep these bytes of a call, and with them a whole block.
+/// Whether a value decoded from `bytes` could keep a shared buffer of the connection allocated.
 pub(super) fn may_pin<T>(bytes: &Bytes, coder: &Coder<T>) -> bool {
     coder.write.is_none() && bytes.len() <= SHARED_BYTES_MAX
 }

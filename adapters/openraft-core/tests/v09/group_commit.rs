@@ -1,4 +1,4 @@
-//! Packs and portions on a log that syncs. The clock is paused, and its timers have steps of a millisecond.
+//! Tests how writes are batched when the log syncs to a disk. The clock is paused, and its timers have steps of a millisecond.
 
 use crate::shared::batches::PACKING;
 use crate::shared::cluster::{MINUTE, Node, WAIT, put};
@@ -100,7 +100,7 @@ async fn writers_that_do_not_move_in_step_share_their_syncs() {
 
 #[tokio::test(start_paused = true)]
 async fn a_burst_commits_while_the_leader_still_syncs_its_rest() {
-    // These commands are too large for a pack.
+    // Packing skips commands above 4 KiB, so each of these gets its own entry.
     let value = "v".repeat(5000);
     for (at, is_packed) in [(0, false), (1, false), (0, true), (1, true)] {
         let links = distant(2 * MS);

@@ -151,7 +151,7 @@ async fn a_leader_that_was_frozen_for_the_read_timeout_drops_the_proposals_in_it
                 b'v'
             });
         }
-        // The vote has a lane of its own.
+        // The vote may overtake the proposal, so ignore the order.
         arrived.sort_unstable();
         assert_eq!(arrived, expected);
     }

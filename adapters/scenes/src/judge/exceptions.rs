@@ -211,7 +211,7 @@ fn old_queue(case: &Case<'_>) -> Option<f64> {
     }
 }
 
-/// A deposed leader of openraft 0.9 fails the writes in its queue on tonic. On raftwire it refuses them, so they are sent again.
+/// On tonic, the queued writes of a deposed openraft 0.9 leader fail. raftwire refuses those writes, so they are sent again.
 /// During a switch, the new leader may be an old node. The writes then take the old network, which keeps no order.
 fn second_attempt(case: &Case<'_>) -> Option<f64> {
     let applies = case.scene.raft == Raft::Openraft09 && !case.scene.old_nodes.is_empty();

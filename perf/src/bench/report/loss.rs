@@ -21,7 +21,7 @@ pub(crate) struct Loss {
     pub(crate) theirs: f64,
 }
 
-/// The rule of [`is_clear`], as the report prints it.
+/// The report's explanation of when a loss counts as [clear](is_clear).
 pub(super) const RULE: &str = "A loss is clear from a factor of 1.25. If the repetitions of the two \
     contenders do not overlap, it is clear from 1.05, or from 1.1 for p99 and system calls. \
     Allocations count from 0.01 more for an operation. The slowest single pass of a codec, and less \
